@@ -12,9 +12,9 @@ use crate::config::{Overflow, PartitionConfig};
 use crate::effect::{Deliver, DropReason, Effect};
 use crate::ids::{Owner, Timestamp};
 use crate::inflight::InflightMessage;
+use crate::joined_shares::{Origin, ShareNews};
 use crate::limits::INFLIGHT_MESSAGES_MAX;
 use crate::live::Live;
-use crate::membership::{Origin, ShareNews};
 use crate::queue::Queued;
 use crate::session::{DirtySessions, Session, dirty};
 
@@ -159,7 +159,7 @@ impl Delivery<'_> {
         self.totals.queued_messages -= session.queue.len();
         self.totals.queued_bytes -= session.queue.bytes();
         while let Some(queued) = session.queue.pop() {
-            if session.memberships.is_ghost(&queued) {
+            if session.joined_shares.is_ghost(&queued) {
                 count -= 1;
             } else if queued.expires.is_past(self.now) {
                 dropped(self.effects, DropReason::MessageExpired, 1);
@@ -218,7 +218,7 @@ impl Delivery<'_> {
             self.totals.queued_messages -= 1;
             self.totals.queued_bytes -= u64::from(queued.message.bytes);
             marks.mark(session, dirty::QUEUE | dirty::DELIVERY);
-            if !session.memberships.is_ghost(&queued) {
+            if !session.joined_shares.is_ghost(&queued) {
                 return Some(queued);
             }
             self.release(session, queued);
@@ -232,7 +232,7 @@ impl Delivery<'_> {
         session.identifiers.release(queued.identifiers);
         if queued.is_shared() {
             // Without an origin it was given back, and the message released then.
-            let Some(origin) = session.memberships.take(queued.message) else { return };
+            let Some(origin) = session.joined_shares.take(queued.message) else { return };
             self.news.settled.push(origin);
         }
         self.live.release(queued.message.index);
@@ -246,7 +246,7 @@ impl Delivery<'_> {
             self.totals.inflight -= 1;
             session.identifiers.release(queued.identifiers);
             self.live.release(queued.message.index);
-            self.news.returned.extend(session.memberships.take(queued.message));
+            self.news.returned.extend(session.joined_shares.take(queued.message));
         }
         self.give_back_unsent(session, |_| true);
     }
@@ -255,7 +255,7 @@ impl Delivery<'_> {
     pub(crate) fn give_back_unsent(&mut self, session: &mut Session, of: impl Fn(&Origin) -> bool) {
         let sent = session.inflight.iter().map(|message| &message.queued);
         let sent = sent.filter(|queued| queued.is_shared());
-        for (index, origin) in session.memberships.take_unless(sent, of) {
+        for (index, origin) in session.joined_shares.take_unless(sent, of) {
             self.live.release(index);
             self.news.returned.push(origin);
         }
@@ -295,7 +295,7 @@ impl Delivery<'_> {
     }
 
     fn drop_expired_front(&mut self, session: &mut Session, marks: &mut DirtySessions) -> bool {
-        let ghost = session.queue.front().is_some_and(|front| session.memberships.is_ghost(front));
+        let ghost = session.queue.front().is_some_and(|front| session.joined_shares.is_ghost(front));
         if ghost && let Some(queued) = session.queue.pop() {
             self.totals.queued_messages -= 1;
             self.totals.queued_bytes -= u64::from(queued.message.bytes);

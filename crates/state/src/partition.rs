@@ -21,9 +21,9 @@ use crate::ids::{
     DeliverySeq, Epoch, Incarnation, LogIndex, MessageRef, NodeId, Owner, SessionId, StreamSeq, Timestamp,
     WillId,
 };
+use crate::joined_shares::ShareNews;
 use crate::limits::SHARE_WINDOW_MAX;
 use crate::live::Live;
-use crate::membership::ShareNews;
 use crate::owed::{LeavingWills, Owed};
 use crate::parted::PartedWills;
 use crate::retained::Retained;

@@ -22,7 +22,7 @@ use crate::identifiers::IdentifierSets;
 use crate::ids::{Epoch, Incarnation, NodeId, Owner, SessionId, Timestamp};
 use crate::inbound::Inbound;
 use crate::inflight::Inflight;
-use crate::membership::Memberships;
+use crate::joined_shares::JoinedShares;
 use crate::queue::Queue;
 use crate::reply::{expiry, owner, put_expiry, put_owner};
 use crate::will::{HeldWill, message_ref, put_message_ref};
@@ -81,7 +81,7 @@ pub(crate) struct Session {
     pub(crate) inbound: Inbound,
     /// Of the connection that holds it, or held it last.
     pub(crate) will: Option<HeldWill>,
-    pub(crate) memberships: Memberships,
+    pub(crate) joined_shares: JoinedShares,
     pub(crate) queue: Queue,
     pub(crate) drops: Drops,
     pub(crate) dirty: u8,
@@ -213,7 +213,7 @@ impl Session {
             inflight: Inflight::default(),
             inbound: Inbound::default(),
             will: None,
-            memberships: Memberships::default(),
+            joined_shares: JoinedShares::default(),
             queue: Queue::default(),
             drops: Drops::default(),
             dirty: 0,

@@ -1,7 +1,7 @@
 //! Share groups of a partition: who takes part, which messages wait, and who has which.
 //!
 //! Owns: members, the choice among them, the queue, what is dispatched, what came back; records of all that.
-//! Does not: send, count references or know quotas; see `dispatch`. Does not hold the sessions; see `membership`.
+//! Does not: send, count references or know quotas; see `dispatch`. Does not hold the sessions; see `joined_shares`.
 //! Invariants: a message is in the queue, among the returned or dispatched to one member, and nowhere twice; a member
 //! that has left stays until what was dispatched to it is settled or returned; while a member is ready, nothing waits.
 //! Limits: SHARES_MAX, SHARE_MEMBERS_MAX, SHARE_WINDOW_MAX; the queue as a session's. Spec: MQTT 5, 4.8.2.

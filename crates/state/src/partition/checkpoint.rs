@@ -14,7 +14,7 @@ use crate::identifiers::IdentifierSets;
 use crate::ids::{Epoch, GroupId, LogIndex, SessionId, ShareId, StreamSeq, Timestamp, WillId};
 use crate::inbound::Inbound;
 use crate::inflight::Inflight;
-use crate::membership::Memberships;
+use crate::joined_shares::JoinedShares;
 use crate::partition::{NO_ROUTE, Partition};
 use crate::queue::Queue;
 use crate::record::{Changes, Key, KeyReader, RECORD_VERSION, RestoreError, kind};
@@ -92,9 +92,9 @@ impl Partition {
         let inbound = self.sessions.iter_by_id().filter(|session| !session.inbound.is_empty());
         let inbound =
             inbound.map(|session| (session_key(kind::INBOUND, session.id), inbound_content(session)));
-        let shared = self.sessions.iter_by_id().filter(|session| !session.memberships.is_unused());
+        let shared = self.sessions.iter_by_id().filter(|session| !session.joined_shares.is_unused());
         let shared =
-            shared.map(|session| (session_key(kind::SHARED, session.id), session.memberships.encode()));
+            shared.map(|session| (session_key(kind::SHARED, session.id), session.joined_shares.encode()));
         let drops = self.sessions.iter_by_id().filter(|session| !session.drops.is_empty());
         let drops = drops.map(|session| (session_key(kind::DROPS, session.id), drops_content(session)));
         let displaced = self.displaced.records().map(|(epoch, content)| (displaced_key(epoch), content));
@@ -241,8 +241,8 @@ impl Partition {
                 self.parted.restore(client_id, content).map_err(bad)?;
             }
             kind::SHARED => {
-                let memberships = Memberships::decode(content).map_err(bad)?;
-                self.owner_of(kind::SHARED, SessionId(key.u64()?))?.memberships = memberships;
+                let joined_shares = JoinedShares::decode(content).map_err(bad)?;
+                self.owner_of(kind::SHARED, SessionId(key.u64()?))?.joined_shares = joined_shares;
             }
             kind::SHARE..=kind::SHARE_BLOCK => self.shares.restore(&mut key, content)?,
             kind::DISPLACED => self.displaced.restore(Epoch(key.u64()?), content).map_err(bad)?,
@@ -305,12 +305,12 @@ impl Partition {
                     return Err(RestoreError::Content { kind: kind::IDENTIFIERS, source });
                 }
                 session.identifiers.hold(queued.identifiers);
-                if !session.memberships.is_ghost(queued) {
+                if !session.joined_shares.is_ghost(queued) {
                     self.live.add(queued.message.index, 1);
                     shared += usize::from(queued.is_shared());
                 }
             }
-            if shared != session.memberships.messages() {
+            if shared != session.joined_shares.messages() {
                 let source = DecodeError::Order { at: 0 };
                 return Err(RestoreError::Content { kind: kind::SHARED, source });
             }
@@ -346,8 +346,8 @@ fn session_changes(session: &mut Session, changes: &mut Changes) {
         changes.push((session_key(kind::INBOUND, id), content));
     }
     // Messages of share groups come and go together with their places.
-    if what & (dirty::SHARED | dirty::DELIVERY | dirty::QUEUE) != 0 && !session.memberships.is_unused() {
-        changes.push((session_key(kind::SHARED, id), Some(session.memberships.encode())));
+    if what & (dirty::SHARED | dirty::DELIVERY | dirty::QUEUE) != 0 && !session.joined_shares.is_unused() {
+        changes.push((session_key(kind::SHARED, id), Some(session.joined_shares.encode())));
     }
     if what & dirty::DROPS != 0 {
         changes.push((session_key(kind::DROPS, id), Some(drops_content(session))));

@@ -1,7 +1,7 @@
 //! A partition whose state is from another moment than that of others, or not whole.
 //!
 //! Owns: what its share groups and their members in another partition have to tell each other again; leaving out messages that are lost.
-//! Does not: decide when; see `crate::fit`. Invariants: those of `share` and `membership`.
+//! Does not: decide when; see `crate::fit`. Invariants: those of `share` and `joined_shares`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -64,7 +64,7 @@ impl Partition {
                 share.skip_numbers(*number);
             }
         }
-        let shares = members.sessions.iter_by_id().flat_map(|session| session.memberships.groups_at(here));
+        let shares = members.sessions.iter_by_id().flat_map(|session| session.joined_shares.groups_at(here));
         self.shares.last = shares.max().unwrap_or_default().max(self.shares.last);
 
         let wishes = members.share_wishes(here);
@@ -81,7 +81,7 @@ impl Partition {
         let place = Place { stream, seq: StreamSeq(0), index: self.state.applied };
         for wish in &wishes {
             let Some((session, marks)) = members.sessions.get_mut(wish.member.session) else { continue };
-            let version = session.memberships.next_version();
+            let version = session.joined_shares.next_version();
             marks.mark(session, dirty::SHARED);
             if let Some(share) = self.shares.id_of(&wish.filter).and_then(|id| self.shares.get_mut(id)) {
                 // What it heard of the session last may be something that the session knows nothing of.
@@ -104,7 +104,7 @@ impl Partition {
         let underway = underway.filter_map(|(_, item)| dispatched(&item));
         let answers = members.state.outboxes.from(here, next(self, there));
         let answers = answers.flat_map(|(_, item)| answered(&item));
-        let held = members.sessions.iter_by_id().flat_map(|session| session.memberships.origins());
+        let held = members.sessions.iter_by_id().flat_map(|session| session.joined_shares.origins());
         let held = held.filter(|origin| origin.home == here).map(|origin| (origin.share, origin.number));
         underway.chain(answers).chain(held).collect()
     }
@@ -183,7 +183,7 @@ impl Partition {
             session.queue = kept;
             for queued in gone.iter().filter(|queued| queued.is_shared()) {
                 // Its group has it still, and gives it to somebody else.
-                session.memberships.take(queued.message);
+                session.joined_shares.take(queued.message);
             }
             count += gone.len() as u64;
             if session.will.is_some_and(|will| lost.contains(&will.message.index)) {

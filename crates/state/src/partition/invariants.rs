@@ -40,10 +40,10 @@ impl Partition {
             let inflight = session.inflight.iter().map(|message| &message.queued);
             let inflight = inflight.filter(|queued| !queued.is_received());
             let all = session.queue.iter().chain(inflight);
-            let all: Vec<_> = all.filter(|queued| !session.memberships.is_ghost(queued)).collect();
+            let all: Vec<_> = all.filter(|queued| !session.joined_shares.is_ghost(queued)).collect();
             all.iter().for_each(|queued| live.add(queued.message.index, 1));
             let shared = all.iter().filter(|queued| queued.is_shared()).count();
-            assert_eq!(shared, session.memberships.messages(), "messages of share groups have an origin");
+            assert_eq!(shared, session.joined_shares.messages(), "messages of share groups have an origin");
             assert!(
                 session.owner().is_some()
                     || all.iter().all(|queued| !queued.is_shared() || queued.qos() == QoS::ExactlyOnce),

@@ -4,7 +4,7 @@
 //! Does not: choose among members; the groups' partitions do.
 //! Invariants: each message of a group is answered once: settled or given back. A group is told of an absence or a
 //! leave before it gets messages back for that reason, so that they do not come again to the same session.
-//! Spec: MQTT 5, 4.8.2. See: `share`, `membership`.
+//! Spec: MQTT 5, 4.8.2. See: `share`, `joined_shares`.
 
 use quorate_codec::{QoS, TopicFilter};
 
@@ -15,7 +15,7 @@ use crate::expiry::Expires;
 use crate::group_state::Place;
 use crate::hash::partition_of_share;
 use crate::ids::{SessionId, ShareId, ShareVersion, StreamId};
-use crate::membership::{Origin, ShareNews};
+use crate::joined_shares::{Origin, ShareNews};
 use crate::partition::Partition;
 use crate::queue::Queued;
 use crate::session::{Session, dirty};
@@ -66,7 +66,7 @@ impl Partition {
         let version = self.next_share_version(id);
         self.post_leave(id, filter, version);
         self.with_session(id, effects, |delivery, session, marks| {
-            if let Some(group) = session.memberships.forget(filter) {
+            if let Some(group) = session.joined_shares.forget(filter) {
                 delivery.give_back_unsent(session, |origin| (origin.home, origin.share) == group);
                 marks.mark(session, dirty::SHARED);
             }
@@ -76,7 +76,7 @@ impl Partition {
     /// The connection of a session that stays is closed: what its client has not acknowledged of QoS 1, and what was not
     /// sent, goes to others. QoS 2 that was sent waits for the client [MQTT-4.8.2-4].
     pub(super) fn share_closed(&mut self, id: SessionId, effects: &mut Vec<Effect>) {
-        let Some(session) = self.sessions.get(id).filter(|session| !session.memberships.is_unused()) else {
+        let Some(session) = self.sessions.get(id).filter(|session| !session.joined_shares.is_unused()) else {
             return;
         };
         let filters: Vec<TopicFilter> = session.share_filters().cloned().collect();
@@ -117,12 +117,12 @@ impl Partition {
             self.post_leave(id, filter, LAST_VERSION);
             return;
         };
-        let version = session.memberships.version;
+        let version = session.joined_shares.version;
         if !session.takes_part(filter) {
             self.post_leave(id, filter, version);
             return;
         }
-        session.memberships.confirm(home, share, filter);
+        session.joined_shares.confirm(home, share, filter);
         marks.mark(session, dirty::SHARED);
         if session.owner().is_none() {
             let (filter, member) = (filter.clone(), self.share_member(id));
@@ -142,7 +142,7 @@ impl Partition {
         let origin = Origin { home, share: deliver.share, number: deliver.dispatch };
         let session = self.sessions.get(deliver.session);
         let taken = session.is_some_and(|session| {
-            session.owner().is_some() && session.memberships.is_member(home, deliver.share)
+            session.owner().is_some() && session.joined_shares.is_member(home, deliver.share)
         });
         let reference = Self::message_ref(place.index, message.offset, message.bytes);
         let Some(reference) = reference.filter(|_| taken && deliver.qos != QoS::AtMostOnce) else {
@@ -155,7 +155,7 @@ impl Partition {
             if is_new {
                 marks.mark(session, dirty::IDENTIFIERS);
             }
-            session.memberships.insert(reference, origin);
+            session.joined_shares.insert(reference, origin);
             let queued = Queued::new(reference, deliver.qos, deliver.retain, expires, identifiers);
             delivery.accept(session, marks, queued.shared());
         });
@@ -191,6 +191,6 @@ impl Partition {
     fn next_share_version(&mut self, id: SessionId) -> ShareVersion {
         let Some((session, marks)) = self.sessions.get_mut(id) else { return LAST_VERSION };
         marks.mark(session, dirty::SHARED);
-        session.memberships.next_version()
+        session.joined_shares.next_version()
     }
 }

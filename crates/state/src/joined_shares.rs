@@ -36,14 +36,14 @@ pub(crate) struct ShareNews {
 
 /// The share groups of a session.
 #[derive(Clone, PartialEq, Default, Debug)]
-pub(crate) struct Memberships {
+pub(crate) struct JoinedShares {
     /// Grows with everything that groups are told; 0 while there was no share subscription.
     pub(crate) version: ShareVersion,
     groups: BTreeMap<(GroupId, ShareId), TopicFilter>,
     origins: BTreeMap<(LogIndex, u32), Origin>,
 }
 
-impl Memberships {
+impl JoinedShares {
     /// A version for what happens now.
     pub(crate) fn next_version(&mut self) -> ShareVersion {
         self.version = ShareVersion(self.version.0 + 1);
@@ -142,17 +142,17 @@ impl Memberships {
 
     pub(crate) fn decode(content: &Bytes) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(content);
-        let mut memberships = Self { version: ShareVersion(reader.u64()?), ..Self::default() };
+        let mut joined_shares = Self { version: ShareVersion(reader.u64()?), ..Self::default() };
         for _ in 0..reader.length()? {
             let group = (GroupId(reader.u32()?), ShareId(reader.u64()?));
-            memberships.groups.insert(group, own_filter(&reader.topic_filter()?));
+            joined_shares.groups.insert(group, own_filter(&reader.topic_filter()?));
         }
         for _ in 0..reader.length()? {
             let place = (LogIndex(reader.u64()?), reader.u32()?);
             let (home, share) = (GroupId(reader.u32()?), ShareId(reader.u64()?));
-            memberships.origins.insert(place, Origin { home, share, number: reader.u64()? });
+            joined_shares.origins.insert(place, Origin { home, share, number: reader.u64()? });
         }
         reader.done()?;
-        Ok(memberships)
+        Ok(joined_shares)
     }
 }
