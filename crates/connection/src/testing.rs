@@ -147,25 +147,7 @@ pub(crate) struct Pair {
 }
 
 pub(crate) fn connect(version: ProtocolVersion) -> Connect {
-    Connect {
-        version,
-        bridge: false,
-        clean_start: true,
-        keep_alive_s: 60,
-        client_id: Text::from_static("c"),
-        will: None,
-        username: None,
-        password: None,
-        session_expiry_s: None,
-        receive_max: None,
-        packet_bytes_max: None,
-        topic_alias_max: None,
-        request_response_information: None,
-        request_problem_information: None,
-        authentication_method: None,
-        authentication_data: None,
-        user_properties: vec![],
-    }
+    Connect { keep_alive_s: 60, ..Connect::new(version, Text::from_static("c")) }
 }
 
 impl Pair {

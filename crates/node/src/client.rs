@@ -20,17 +20,19 @@ pub use quorate_connection::{CloseCause, Ending, PacketRecord, Reading, Timer, T
 use quorate_state::command::{SessionExpiry, SubscribeFilter};
 use quorate_state::effect::DropReason;
 use quorate_state::hash::client_hash;
-use quorate_state::{Epoch, GroupId, Identity, Incarnation, Message, Owner, SessionId, Voucher, Will};
+use quorate_state::{Epoch, GroupId, Incarnation, Message, Owner, SessionId, Will};
 
 use crate::durable::Durable;
 use crate::edge::{ClientEvent, ClientOutput, ClientRequest, ConnectRequest, DirectDelivery, LocalChange};
 use crate::lease_requests::{LeaseRequests, RequestNumber};
 use crate::routing::Routing;
 use crate::system_topics::{SystemTopics, is_read_only};
+pub use authentication::Principal;
 use direct::Outgoing;
 use publish::{Publishing, encode_properties};
 use subscribe::Subscribing;
 
+mod authentication;
 mod direct;
 pub mod limits;
 mod publish;
@@ -150,17 +152,6 @@ pub struct Client {
     rests_until: Option<Duration>,
     /// Until when a connection that its client has ended waits for the answers to its publishes.
     left_until: Option<Duration>,
-}
-
-/// Where the principal of a connection comes from.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Principal {
-    /// The user name in CONNECT; anonymous without one.
-    #[default]
-    UserName,
-    /// The certificate of the client, whatever user name comes in CONNECT. Without a name in it CONNECT is refused with
-    /// Not authorized (0x87) [MQTT-3.1.4-2].
-    Certificate(Option<Text>),
 }
 
 /// How far the connection has come.
@@ -632,38 +623,13 @@ impl Client {
     /// Why a CONNECT is against the policy; `None` when it is not.
     fn refusal_of(&self, connect: &Connect) -> Option<ReasonCode> {
         let client_id = connect.client_id.as_str();
-        let must_have_id = match connect.version {
-            ProtocolVersion::V31 => true,
-            ProtocolVersion::V311 => !connect.clean_start, // [MQTT-3.1.3-8]
-            ProtocolVersion::V5 => false,
-        };
-        let missing = client_id.is_empty() && must_have_id;
-        if missing || client_id.len() > CLIENT_ID_BYTES_MAX || client_id.chars().any(char::is_control) {
+        if client_id.len() > CLIENT_ID_BYTES_MAX || client_id.chars().any(char::is_control) {
             return Some(ReasonCode::CLIENT_IDENTIFIER_NOT_VALID);
         }
         if connect.will.as_ref().is_some_and(|will| is_read_only(will.topic.as_str())) {
             return Some(ReasonCode::NOT_AUTHORIZED);
         }
         None
-    }
-
-    /// Whom the client speaks for. A user name that nobody has checked owns nothing: clients change theirs with each version of their
-    /// program.
-    fn principal_of(&self, connect: &Connect) -> Result<Identity, ReasonCode> {
-        let principal = match &self.phase {
-            Phase::Opening(Principal::Certificate(name)) => {
-                let name = name.clone().ok_or(ReasonCode::NOT_AUTHORIZED)?;
-                return Ok(Identity { name, voucher: Voucher::Certificate });
-            }
-            Phase::Opening(Principal::UserName)
-            | Phase::Requested { .. }
-            | Phase::Open { .. }
-            | Phase::Closed => connect.username.as_ref().map(own_text),
-        };
-        if principal.is_none() && !self.config.anonymous_allowed {
-            return Err(ReasonCode::NOT_AUTHORIZED);
-        }
-        Ok(Identity { name: principal.unwrap_or_default(), voucher: Voucher::Nothing })
     }
 
     /// [MQTT-3.1.3-6, MQTT-3.1.3-7] unique, because no connection ever has the same owner.

@@ -190,42 +190,65 @@ pub enum StartError {
 
 /// One node.
 pub struct Node {
+    /// Settings of this node and of its cluster.
     config: NodeConfig,
+    /// This node's identity in the cluster.
     id: NodeId,
+    /// The current run. It rises with each start, and after control has declared the node dead.
     incarnation: Incarnation,
+    /// Reads entries and message bodies back from the log.
     source: Arc<dyn LogSource>,
+    /// The local replicas: control, and the partitions placed here.
     groups: BTreeMap<GroupId, Group>,
+    /// The output of the groups in the current pass.
     turn: Turn,
+    /// Actions that the shell has not taken yet.
     actions: VecDeque<Action>,
+    /// Messages from this node to itself, handled in the next pass.
     to_self: VecDeque<PeerMessage>,
+    /// Nodes with a working link.
     peers_up: BTreeSet<NodeId>,
+    /// This node's commands that are not applied yet, by destination.
     streams: BTreeMap<GroupId, NodeStream<Op>>,
+    /// As leader: how far each outbox is sent, by source and destination.
     outboxes: BTreeMap<(GroupId, GroupId), OutboxStream>,
+    /// The last known leader of each group, used where this node has no voter.
     leader_hints: BTreeMap<GroupId, NodeId>,
+    /// The clients connected here.
     connections: Connections,
+    /// This node's lease from control. Without one it acknowledges nothing.
     lease: Lease,
     /// Up to which request for the lease the shell was last told that they are granted.
     granted_told: RequestNumber,
     /// Wills that wait for the grant of a request.
     wills_routed: VecDeque<(RequestNumber, RoutedWill)>,
+    /// As leader of control: the leases of all nodes.
     lease_table: Option<LeaseTable>,
+    /// The index of control that every live node has applied.
     barrier: LogIndex,
-    announced: Option<Incarnation>,
     /// As leader of control: incarnations that are declared lost, and get no lease from this leadership any more.
     lost: BTreeSet<(NodeId, Incarnation)>,
     /// Those of them that are not in the log yet.
     lost_unproposed: Vec<(NodeId, Incarnation)>,
+    /// Reads of retained messages for new subscriptions, and the leader's side of them.
     retained: RetainedReads,
+    /// SUBSCRIBEs waiting to learn up to which index retained messages count.
     retained_bounds: RetainedBounds,
+    /// Wills being published, and the connections that wait for them.
     wills: Wills,
     /// Wills became due in this pass.
     wills_due: bool,
+    /// As leader: the deliveries of this pass, batched by receiving node.
     deliveries: BTreeMap<(NodeId, Incarnation, GroupId), DeliveryBatch>,
+    /// The groups that this node led at the end of the last pass.
     leads: BTreeSet<GroupId>,
+    /// When placement was last checked.
     placed_at: Duration,
+    /// Wall time, used only to measure how long the whole cluster was off.
     wall_clock: WallClock,
     /// Time of the event or turn that is being worked on.
     now: Duration,
+    /// Control has declared this incarnation dead, and the next has not started yet.
     renewing: bool,
     /// About to stop: it leads nothing from now on.
     leaving: bool,
@@ -235,6 +258,7 @@ pub struct Node {
     duty_told: Duty,
     /// The level that the shell was last told.
     level_told: u32,
+    /// The session limits that the shell was last told.
     limits_told: Option<SessionLimits>,
     /// The incarnation in which this node last told control of its listeners.
     listeners_told: Option<Incarnation>,
@@ -276,7 +300,6 @@ impl Node {
             wills_routed: VecDeque::new(),
             lease_table: None,
             barrier: LogIndex(0),
-            announced: None,
             lost: BTreeSet::new(),
             lost_unproposed: Vec::new(),
             retained: RetainedReads::default(),

@@ -364,23 +364,11 @@ impl ModelClient {
         let receive_max = NonZeroU16::new(self.plan.receive_max);
         let five = self.plan.version == ProtocolVersion::V5;
         let connect = Connect {
-            version: self.plan.version,
-            bridge: false,
             clean_start: clean,
-            keep_alive_s: 0,
-            client_id: text(&self.plan.client_id),
             will: will.map(|will| self.will_packet(will, tools)),
-            username: None,
-            password: None,
             session_expiry_s: self.plan.expiry_s.or((five && self.plan.durable).then_some(u32::MAX)),
             receive_max: receive_max.filter(|_| five),
-            packet_bytes_max: None,
-            topic_alias_max: None,
-            request_response_information: None,
-            request_problem_information: None,
-            authentication_method: None,
-            authentication_data: None,
-            user_properties: Vec::new(),
+            ..Connect::new(self.plan.version, text(&self.plan.client_id))
         };
         tools.record(Event::ConnectSent { client: self.number, conn, clean, will });
         tools.wishes.push(Wish::Send { conn, packet: Packet::Connect(Box::new(connect)) });

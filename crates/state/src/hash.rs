@@ -113,6 +113,16 @@ impl Hasher for NumberHasher {
 /// Builder of [`NumberHasher`].
 pub(crate) type NumberState = BuildHasherDefault<NumberHasher>;
 
+/// The hash of a group's state, given as checkpoint records in key order.
+pub(crate) fn records_hash(records: impl Iterator<Item = (Vec<u8>, Vec<u8>)>) -> u64 {
+    let mut hash = StableHash::new();
+    for (key, content) in records {
+        hash.write(&key);
+        hash.write(&content);
+    }
+    hash.finish()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -28,6 +28,30 @@ const PASSWORD: u8 = 1 << 6;
 const USERNAME: u8 = 1 << 7;
 
 impl Connect {
+    /// The smallest CONNECT: Clean Start, no Keep Alive and no optional field. Set the rest with struct update syntax.
+    #[must_use]
+    pub fn new(version: ProtocolVersion, client_id: Text) -> Connect {
+        Connect {
+            version,
+            bridge: false,
+            clean_start: true,
+            keep_alive_s: 0,
+            client_id,
+            will: None,
+            username: None,
+            password: None,
+            session_expiry_s: None,
+            receive_max: None,
+            packet_bytes_max: None,
+            topic_alias_max: None,
+            request_response_information: None,
+            request_problem_information: None,
+            authentication_method: None,
+            authentication_data: None,
+            user_properties: Vec::new(),
+        }
+    }
+
     /// Reads protocol name and level, which say how the rest is to be read [MQTT-3.1.2-1], [MQTT-3.1.2-2], and whether
     /// the client is a bridge.
     pub(crate) fn decode_version(reader: &mut Reader<'_>) -> Result<(ProtocolVersion, bool), DecodeError> {

@@ -255,25 +255,7 @@ fn options(qos: QoS) -> SubscriptionOptions {
 }
 
 fn connect(version: ProtocolVersion, client_id: &str) -> Connect {
-    Connect {
-        version,
-        bridge: false,
-        clean_start: true,
-        keep_alive_s: 0,
-        client_id: Text::parse(client_id).unwrap(),
-        will: None,
-        username: None,
-        password: None,
-        session_expiry_s: None,
-        receive_max: None,
-        packet_bytes_max: None,
-        topic_alias_max: None,
-        request_response_information: None,
-        request_problem_information: None,
-        authentication_method: None,
-        authentication_data: None,
-        user_properties: vec![],
-    }
+    Connect::new(version, Text::parse(client_id).unwrap())
 }
 
 fn connected(present: bool, expiry: SessionExpiry, subscriptions: Vec<SubscribeFilter>) -> ClientEvent {

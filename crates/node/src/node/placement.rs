@@ -69,7 +69,6 @@ impl Node {
         let mut record = self.config.record.clone();
         record.incarnation = self.incarnation;
         self.push(CONTROL, &Command::NodeUp { node: record }, Op::Quiet);
-        self.announced = Some(self.incarnation);
     }
 
     pub(super) fn publish_routes(&mut self) {

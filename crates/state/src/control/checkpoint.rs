@@ -16,7 +16,7 @@ use crate::encode::{
     duty, listeners, node_record, put_duty, put_listeners, put_node_record, put_route_target, route_target,
 };
 use crate::group_state::put_meta_head;
-use crate::hash::StableHash;
+use crate::hash::records_hash;
 use crate::ids::{CONTROL, GroupId, LogIndex, NodeId, Timestamp};
 use crate::record::{Changes, Key, KeyReader, RECORD_VERSION, RestoreError, kind};
 use crate::wire::{DecodeError, Reader, own_text, put_count, put_text};
@@ -79,12 +79,7 @@ impl Control {
     /// A number that is equal for equal states, whatever checkpoints they went through. Reads the whole state.
     #[must_use]
     pub fn hash(&self) -> u64 {
-        let mut hash = StableHash::new();
-        for (key, content) in self.records() {
-            hash.write(&key);
-            hash.write(&content);
-        }
-        hash.finish()
+        records_hash(self.records())
     }
 
     /// The state that was checkpointed after the entry `applied`. The records come in byte order of their keys.

@@ -9,7 +9,7 @@ use quorate_codec::{Text, TopicFilter};
 use crate::config::PartitionConfig;
 use crate::drops::Drops;
 use crate::group_state::put_meta_head;
-use crate::hash::StableHash;
+use crate::hash::records_hash;
 use crate::identifiers::IdentifierSets;
 use crate::ids::{Epoch, GroupId, LogIndex, SessionId, ShareId, StreamSeq, Timestamp, WillId};
 use crate::inbound::Inbound;
@@ -120,12 +120,7 @@ impl Partition {
     /// A number that is equal for equal states, whatever checkpoints they went through. Reads the whole state.
     #[must_use]
     pub fn hash(&self) -> u64 {
-        let mut hash = StableHash::new();
-        for (key, content) in self.records() {
-            hash.write(&key);
-            hash.write(&content);
-        }
-        hash.finish()
+        records_hash(self.records())
     }
 
     /// The state that was checkpointed after the entry `applied`. The records come in byte order of their keys.
