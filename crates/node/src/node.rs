@@ -849,6 +849,7 @@ impl Node {
             self.lost.clear();
             self.lost_unproposed.clear();
         }
+        self.announce_leadership(id);
         // What was sent to an earlier leadership of this node is lost with it.
         if let Some(stream) = self.streams.get_mut(&id) {
             stream.rewind();

@@ -10,7 +10,7 @@ use core::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_state::command::{Command, LeaderCommand};
 use quorate_state::control::REPLIES_AFTER_LEVEL;
-use quorate_state::{CONTROL, GroupId, NodeId, OutboxItem, StreamId, StreamSeq};
+use quorate_state::{CONTROL, GroupId, Incarnation, NodeId, OutboxItem, StreamId, StreamSeq};
 
 use super::Node;
 use super::clients::Op;
@@ -43,6 +43,24 @@ impl Node {
         let next = after.and_then(|after| placement.iter().position(|node| *node == after));
         let (before, rest) = placement.split_at(next.map_or(0, |at| at + 1));
         rest.iter().chain(before).copied().find(|node| self.peers_up.contains(node))
+    }
+
+    /// As new leader of a partition: tells the nodes without a replica, which hear nothing of elections. If the old leader fell
+    /// silent, they would keep sending to it until its link times out.
+    pub(super) fn announce_leadership(&mut self, group: GroupId) {
+        let Some(control) = self.control().filter(|_| group != CONTROL) else { return };
+        let placement = control.placement(group);
+        let outside: Vec<NodeId> =
+            self.peers_up.iter().copied().filter(|node| !placement.contains(node)).collect();
+        for node in outside {
+            self.send_leader_hint(node, group, Some(self.id));
+        }
+    }
+
+    /// Tells a node who leads a group, by rejecting a stream that does not exist: every level understands that.
+    pub(super) fn send_leader_hint(&mut self, to: NodeId, group: GroupId, leader: Option<NodeId>) {
+        let stream = StreamId::Node(to, Incarnation(0));
+        self.send(to, PeerMessage::StreamReject { group, stream, expected: StreamSeq(0), leader });
     }
 
     /// Appends a command to this node's stream into a group.

@@ -531,6 +531,17 @@ fn leader_killed_under_load_loses_and_repeats_nothing() {
 
 #[test]
 fn node_without_a_replica_finds_the_new_leader_after_a_kill() {
+    check_outsider_finds_the_new_leader(World::kill);
+}
+
+#[test]
+fn node_without_a_replica_finds_the_new_leader_while_the_link_to_the_silent_one_is_up() {
+    check_outsider_finds_the_new_leader(|world, leader| {
+        world.members.get_mut(&NodeId(leader)).unwrap().down = true;
+    });
+}
+
+fn check_outsider_finds_the_new_leader(fail: fn(&mut World, u64)) {
     let mut world = World::new(4);
     world.until("ready", World::ready);
     let holds =
@@ -541,7 +552,7 @@ fn node_without_a_replica_finds_the_new_leader_after_a_kill() {
     world.publish(outside, 1, 1, "a/b", group, false);
     world.until("applied", |world| world.applied(outside, 1) == [1]);
     let leader = world.members[&NodeId(outside)].node.leader_of(group).unwrap();
-    world.kill(leader.0);
+    fail(&mut world, leader.0);
     world.publish(outside, 1, 2, "a/b", group, false);
     world.until("applied by the next leader", |world| world.applied(outside, 1) == [1, 2]);
 }

@@ -14,25 +14,28 @@ use crate::oracle::{Event, History, MessageId, Topic};
 /// In a calm run a message takes less than this.
 const ARRIVES_WITHIN: Duration = Duration::from_millis(1000);
 
+/// In a calm run a client acknowledges one message and gets the next of its queue within this time.
+const NEXT_WITHIN: Duration = Duration::from_millis(100);
+
 struct Publish {
     topic: Topic,
     first: Duration,
     last: Duration,
+    acked: Option<Duration>,
 }
 
 pub fn check(history: &History) -> Result<(), Broken> {
     let subscriptions = Subscriptions::read(history);
     let mut sent: BTreeMap<MessageId, Publish> = BTreeMap::new();
     let mut got: BTreeSet<(u32, MessageId)> = BTreeSet::new();
-    let mut acked: BTreeSet<MessageId> = BTreeSet::new();
     for entry in &history.entries {
         match &entry.event {
             Event::PublishSent { id, topic, empty: false, .. } => {
-                let first = Publish { topic: *topic, first: entry.at, last: entry.at };
+                let first = Publish { topic: *topic, first: entry.at, last: entry.at, acked: None };
                 sent.entry(*id).or_insert(first).last = entry.at;
             }
             Event::PublishAcked { id, ok: true, .. } => {
-                acked.insert(*id);
+                sent.entry(*id).and_modify(|publish| publish.acked = Some(entry.at));
             }
             Event::Delivered(delivery) => {
                 let Some(id) = delivery.id else { continue };
@@ -48,7 +51,6 @@ pub fn check(history: &History) -> Result<(), Broken> {
             _ => {}
         }
     }
-    sent.retain(|id, _| acked.contains(id));
     if history.calm { check_calm(history, &subscriptions, &sent, &got) } else { Ok(()) }
 }
 
@@ -59,16 +61,40 @@ fn check_calm(
     got: &BTreeSet<(u32, MessageId)>,
 ) -> Result<(), Broken> {
     for (id, publish) in sent {
+        let Some(acked) = publish.acked else { continue };
         let span = Span { from: publish.first, until: publish.last + ARRIVES_WITHIN };
         for (client, _) in (0..).zip(&history.clients).filter(|(_, facts)| !facts.durable) {
             let fits = |filter| history.serves_all(filter, publish.topic);
-            if subscriptions.certainly(client, fits, span) && !got.contains(&(client, *id)) {
+            if got.contains(&(client, *id)) || !subscriptions.certainly(client, fits, span) {
+                continue;
+            }
+            // A client with a small window may leave before the message has reached the front of its queue.
+            let until = span.until.max(backlog_ends(history, sent, client, acked) + NEXT_WITHIN);
+            if subscriptions.certainly(client, fits, Span { until, ..span }) {
                 let what = format!("client {client} was subscribed but never got {id:?}");
                 return Err(Broken::new(publish.first, what));
             }
         }
     }
     Ok(())
+}
+
+/// When a client got the last message that may have been queued ahead of one that was acknowledged at `acked`.
+fn backlog_ends(
+    history: &History,
+    sent: &BTreeMap<MessageId, Publish>,
+    client: u32,
+    acked: Duration,
+) -> Duration {
+    let is_ahead = |id| sent.get(&id).is_some_and(|publish| publish.first <= acked);
+    let last = history.entries.iter().rfind(|entry| {
+        let Event::Delivered(delivery) = &entry.event else { return false };
+        delivery.client == client
+            && delivery.packet_id != 0
+            && !delivery.retain
+            && delivery.id.is_some_and(is_ahead)
+    });
+    last.map_or(Duration::ZERO, |entry| entry.at)
 }
 
 #[cfg(test)]
@@ -84,6 +110,20 @@ mod tests {
             [start(), vec![sent(1), unsubscribed(), delivered(1, 1, 7)]].concat(),
             [start(), vec![unsubscribed(), sent(1), delivered(1, 1, 7)]].concat(),
         );
+    }
+
+    #[test]
+    fn client_that_leaves_with_a_backlog_misses_nothing() {
+        let judged = |leaves_at_ms| {
+            let mut history =
+                record(vec![connecting(1), subscribing(), subscribed(), sent(1), sent(2), acked(2)]);
+            (history.calm, history.clients[0].durable) = (true, false);
+            history.push(Duration::from_millis(1500), delivered(1, 1, 7));
+            history.push(Duration::from_millis(leaves_at_ms), lost(1));
+            check(&history)
+        };
+        assert_eq!(judged(1520), Ok(()));
+        assert!(judged(1700).is_err(), "its queue had room for the next message");
     }
 
     #[test]

@@ -247,7 +247,10 @@ impl World {
             Action::RoutesReplaced(routes) => process.routing.replace_routes(routes),
             Action::LeaseUntil(until) => {
                 process.lease_until = until;
-                self.heard.insert(process.node.id(), self.now);
+                // A lease that is given up ends at zero, and is no sign of a majority.
+                if !until.is_zero() {
+                    self.heard.insert(process.node.id(), self.now);
+                }
                 process.lease_incarnation = process.node.incarnation();
                 self.forge_barrier(process);
             }

@@ -10,7 +10,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
 use quorate_codec::TopicName;
-use quorate_state::{GroupId, Incarnation, NodeId, Partition, RetainedLook, StreamId, StreamSeq};
+use quorate_state::{GroupId, NodeId, Partition, RetainedLook};
 
 use super::reads::ASK_AGAIN_AFTER;
 use crate::consensus::group::Group;
@@ -92,9 +92,7 @@ impl Node {
     ) {
         if !self.groups.get(&group).is_some_and(Group::is_leading) {
             let leader = self.groups.get(&group).and_then(Group::leader).filter(|leader| *leader != self.id);
-            // Of no stream: only the hint counts.
-            let stream = StreamId::Node(from, Incarnation(0));
-            self.send(from, PeerMessage::StreamReject { group, stream, expected: StreamSeq(0), leader });
+            self.send_leader_hint(from, group, leader);
             return;
         }
         self.retained.questions.waiting.entry(group).or_default().insert((from, query), wanted);
