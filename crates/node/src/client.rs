@@ -33,9 +33,11 @@ use publish::{Publishing, encode_properties};
 use subscribe::Subscribing;
 
 mod authentication;
+mod deferred;
 mod direct;
 pub mod limits;
 mod publish;
+mod queued;
 mod subscribe;
 mod system;
 
@@ -295,7 +297,11 @@ impl Client {
     pub fn poll_timeout(&self) -> Option<Duration> {
         let keep_alive = self.connection.poll_timeout();
         let marks = self.subscribing.waits_until();
-        [keep_alive, self.retry_at, self.rests_until, marks, self.left_until].into_iter().flatten().min()
+        let live = self.outgoing.deferred_until();
+        [keep_alive, self.retry_at, self.rests_until, marks, self.left_until, live]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// What went through the connection since the last call.
@@ -420,7 +426,8 @@ impl Client {
             ClientEvent::Deliver(_)
             | ClientEvent::Received { .. }
             | ClientEvent::Retained { .. }
-            | ClientEvent::RetainedGiven => !self.withheld.is_empty(),
+            | ClientEvent::RetainedGiven
+            | ClientEvent::RetainedEnded => !self.withheld.is_empty(),
         }
     }
 
@@ -438,7 +445,10 @@ impl Client {
             ClientEvent::Released { packet_id, found } => self.released(&packet_id, found),
             ClientEvent::Received { packet_ids } => self.receipt_is_durable(&packet_ids),
             ClientEvent::Marked(number) => self.subscribing.marked(number),
-            ClientEvent::Subscribed { packet_id, reasons } => {
+            ClientEvent::Subscribed { packet_id, reasons, retained } => {
+                if !retained {
+                    self.outgoing.retained_ended();
+                }
                 self.subscribed(packet_id.into_inner(), &reasons, out)
             }
             ClientEvent::Unsubscribed { packet_id, existed } => {
@@ -446,9 +456,11 @@ impl Client {
             }
             ClientEvent::Deliver(delivery) => self.deliver_session(delivery, out),
             ClientEvent::Retained { qos, identifier, expiry_s, message } => {
+                self.outgoing.expect_retained(now);
                 self.deliver_retained(qos, identifier, expiry_s, message, out, now);
             }
             ClientEvent::RetainedGiven => self.retained_given = true,
+            ClientEvent::RetainedEnded => self.outgoing.retained_ended(),
             ClientEvent::Close(ReasonCode::USE_ANOTHER_SERVER) => {
                 self.send_away(ReasonCode::USE_ANOTHER_SERVER, out);
             }
@@ -477,7 +489,7 @@ impl Client {
                 Event::Acknowledged(packet_id) => self.delivery_acknowledged(packet_id),
                 Event::Subscribe(subscribe) => {
                     self.needs_lease(context);
-                    self.subscribe(&subscribe, out);
+                    self.subscribe(&subscribe, out, now);
                 }
                 Event::Unsubscribe(unsubscribe) => {
                     self.needs_lease(context);
@@ -533,6 +545,7 @@ impl Client {
             self.settle_publishes(context, out, now);
             self.give_system_topics(context, out, now);
             self.pump(out, now);
+            self.pump_deferred(out, now);
             self.obey_connection(context, out, now);
         }
         if self.is_over() {
@@ -553,7 +566,8 @@ impl Client {
         if self.has_work() {
             self.retry_at = Some(now);
         } else if waits_for_lease
-            || ((self.outgoing.waits_for_output() || self.retained_given) && self.is_slow())
+            || ((self.outgoing.waits_for_output() || self.outgoing.is_deferring() || self.retained_given)
+                && self.is_slow())
         {
             self.retry_at = Some(now + RETRY_AFTER);
         } else if self.publishing.holds() {

@@ -174,6 +174,8 @@ pub enum ClientEvent {
         packet_id: Durable<PacketId>,
         /// Per filter.
         reasons: Vec<ReasonCode>,
+        /// Retained messages may come for it or for an earlier one, and then `RetainedEnded`.
+        retained: bool,
     },
     /// UNSUBSCRIBE is in force: send UNSUBACK.
     Unsubscribed {
@@ -198,6 +200,8 @@ pub enum ClientEvent {
     /// A page of retained messages ends, and there may be more. Answer: `ClientRequest::RetainedTaken`, when they are on
     /// their way to the client.
     RetainedGiven,
+    /// No more retained messages come, for any SUBSCRIBE that was answered.
+    RetainedEnded,
     /// Answer to `ClientRequest::Closed` and `SentAway`: the session's partition has applied all that the connection asked for, its end
     /// last. A client that said DISCONNECT sees its socket closed after that, and finds its session as it left it.
     Ended,

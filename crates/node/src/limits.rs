@@ -122,6 +122,10 @@ pub const RETAINED_EXAMINED_PER_PASS_MAX: usize = 8 * 1024;
 /// way. Who waits for a partition that does not answer is not counted.
 pub const RETAINED_READERS_MAX: usize = 256;
 
+/// How long live messages wait behind retained ones that make no progress. A partition without a leader must not stop a
+/// subscriber's other traffic for longer than an election takes.
+pub const RETAINED_STALL_MAX: Duration = Duration::from_secs(1);
+
 /// Bytes of subscriptions of one connection whose retained messages wait to be read. From here on its SUBACKs wait, and with them its
 /// reading: only a client that does not take its messages comes so far, or one that subscribes to more than 50,000 filters at once.
 pub const RETAINED_QUEUED_BYTES_MAX: usize = 8 * 1024 * 1024;

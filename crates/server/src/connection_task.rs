@@ -333,6 +333,7 @@ impl ConnectionTask {
                         | ClientEvent::Subscribed { .. }
                         | ClientEvent::Unsubscribed { .. }
                         | ClientEvent::RetainedGiven
+                        | ClientEvent::RetainedEnded
                         | ClientEvent::Ended
                         | ClientEvent::Close(_) => (),
                     }

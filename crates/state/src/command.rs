@@ -294,6 +294,16 @@ pub enum Command {
         /// QoS granted, identifiers of the subscription, and the message; sent with RETAIN set.
         messages: Vec<(QoS, Option<u32>, Message)>,
     },
+    /// Brackets a run of `Enqueue`, so that no live message comes between retained ones. The end of the connection also closes the
+    /// bracket. Not before level 3.
+    DeferLive {
+        /// Session.
+        session: SessionId,
+        /// Epoch of the connection.
+        epoch: Epoch,
+        /// Whether live messages wait from now on.
+        defer: bool,
+    },
     /// End a session at once (operator).
     Purge {
         /// Client identifier.

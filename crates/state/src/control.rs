@@ -695,6 +695,7 @@ impl Apply for Control {
             | Command::Unsubscribe { .. }
             | Command::Acknowledge { .. }
             | Command::Enqueue { .. }
+            | Command::DeferLive { .. }
             | Command::Purge { .. }
             | Command::ShareJoin { .. }
             | Command::ShareOffline { .. }

@@ -3,7 +3,7 @@
 //! Owns: quotas and overflow, expiry at assignment, filling the window, the counters that go with it.
 //! Does not: match topics or decide who gets a message.
 //! Invariants: while a connection holds a session and its window is open, nothing is queued or held; every reference
-//! is counted in [`Live`] exactly while it is queued or inflight; a drop is counted with its reason.
+//! is counted in [`Live`] exactly while it is deferred, queued or inflight; a drop is counted with its reason.
 //! Limits: `PartitionConfig`. Spec: MQTT 5, 3.3.4, 4.4, 4.6 and 4.9.
 
 use quorate_codec::{PacketId, QoS, ReasonCode};
@@ -13,7 +13,7 @@ use crate::effect::{Deliver, DropReason, Effect};
 use crate::ids::{Owner, Timestamp};
 use crate::inflight::InflightMessage;
 use crate::joined_shares::{Origin, ShareNews};
-use crate::limits::INFLIGHT_MESSAGES_MAX;
+use crate::limits::{DEFERRED_MESSAGES_MAX, INFLIGHT_MESSAGES_MAX};
 use crate::live::Live;
 use crate::queue::Queued;
 use crate::session::{DirtySessions, Session, dirty};
@@ -71,6 +71,7 @@ impl Delivery<'_> {
     /// Whether a message of this size has room, for a publisher that is to be refused otherwise. Expired messages
     /// make way for it.
     pub(crate) fn has_room(&mut self, session: &mut Session, marks: &mut DirtySessions, bytes: u32) -> bool {
+        self.resume_live_if_full(session, marks, bytes);
         if self.goes_out_at_once(session) {
             return true;
         }
@@ -82,8 +83,42 @@ impl Delivery<'_> {
         true
     }
 
+    /// Takes a message that was just published. While retained messages enter the queue, it waits behind them.
+    pub(crate) fn accept_live(&mut self, session: &mut Session, marks: &mut DirtySessions, queued: Queued) {
+        self.resume_live_if_full(session, marks, queued.message.bytes);
+        let Some(deferred) = &mut session.deferred else { return self.accept(session, marks, queued) };
+        deferred.push(queued);
+        self.count_unsent(session, queued);
+        marks.mark(session, dirty::DELIVERY);
+    }
+
+    /// Stops deferring live messages, and sends as many of them as the window allows.
+    pub(crate) fn resume_live(&mut self, session: &mut Session, marks: &mut DirtySessions) {
+        if session.queue_deferred() {
+            marks.mark(session, dirty::QUEUE | dirty::DELIVERY);
+            self.fill_window(session, marks);
+        }
+    }
+
+    /// Order gives way before a limit is reached, so that deferring never costs a message.
+    fn resume_live_if_full(&mut self, session: &mut Session, marks: &mut DirtySessions, bytes: u32) {
+        let Some(deferred) = &session.deferred else { return };
+        if deferred.messages().len() as u64 >= DEFERRED_MESSAGES_MAX || self.excess(session, bytes).is_some()
+        {
+            self.resume_live(session, marks);
+        }
+    }
+
+    fn count_unsent(&mut self, session: &mut Session, queued: Queued) {
+        self.live.add(queued.message.index, 1);
+        session.identifiers.hold(queued.identifiers);
+        self.totals.queued_messages += 1;
+        self.totals.queued_bytes += u64::from(queued.message.bytes);
+    }
+
     /// Takes one message for a session: sends it, queues it, or drops it when there is no room.
     pub(crate) fn accept(&mut self, session: &mut Session, marks: &mut DirtySessions, queued: Queued) {
+        self.resume_live_if_full(session, marks, queued.message.bytes);
         if self.goes_out_at_once(session) {
             self.live.add(queued.message.index, 1);
             session.identifiers.hold(queued.identifiers);
@@ -97,10 +132,7 @@ impl Delivery<'_> {
             self.lose(session, marks, reason);
             return;
         }
-        self.live.add(queued.message.index, 1);
-        session.identifiers.hold(queued.identifiers);
-        self.totals.queued_messages += 1;
-        self.totals.queued_bytes += u64::from(queued.message.bytes);
+        self.count_unsent(session, queued);
         session.queue.push(queued);
         marks.mark(session, dirty::QUEUE | dirty::DELIVERY);
     }
@@ -150,6 +182,7 @@ impl Delivery<'_> {
 
     /// Drops everything a session has, because it ends.
     pub(crate) fn discard(&mut self, session: &mut Session, reason: DropReason) {
+        session.queue_deferred();
         let inflight = std::mem::take(&mut session.inflight);
         let mut count = session.queue.len() + inflight.len() as u64;
         for message in inflight.iter() {
@@ -263,9 +296,9 @@ impl Delivery<'_> {
 
     /// Which quota one more message would exceed.
     fn excess(&self, session: &Session, bytes: u32) -> Option<DropReason> {
-        if session.queue.len() >= self.config.queue_messages_max {
+        if session.unsent_messages() >= self.config.queue_messages_max {
             Some(DropReason::QueueMessages)
-        } else if session.queue.bytes() + u64::from(bytes) > self.config.queue_bytes_max {
+        } else if session.unsent_bytes() + u64::from(bytes) > self.config.queue_bytes_max {
             Some(DropReason::QueueBytes)
         } else {
             None

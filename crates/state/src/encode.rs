@@ -50,6 +50,7 @@ pub(crate) mod tag {
     pub(crate) const WILLS_HANDED_OVER: u8 = 23;
     pub(crate) const BACKUP: u8 = 24;
     pub(crate) const SET_LIMITS: u8 = 25;
+    pub(crate) const DEFER_LIVE: u8 = 26;
     pub(crate) const ROUTE_ADD: u8 = 32;
     pub(crate) const ROUTE_REMOVE: u8 = 33;
     pub(crate) const NODE_UP: u8 = 34;
@@ -355,6 +356,10 @@ impl Command {
                 put_count(out, wills.len());
                 wills.iter().for_each(|will| out.put_u64_le(will.0));
             }
+            Self::DeferLive { session, epoch, defer } => {
+                put_session(out, tag::DEFER_LIVE, *session, *epoch);
+                out.put_u8(u8::from(*defer));
+            }
             Self::SentAway { session, epoch } => put_session(out, tag::SENT_AWAY, *session, *epoch),
             Self::AwaitWills { session, epoch } => put_session(out, tag::AWAIT_WILLS, *session, *epoch),
             Self::Disconnect { session, epoch, expiry, normal } => {
@@ -545,6 +550,10 @@ impl Command {
             }
             tag::WILLS_HANDED_OVER => {
                 Self::WillsHandedOver { wills: list(&mut reader, |reader| reader.u64().map(WillId))? }
+            }
+            tag::DEFER_LIVE => {
+                let (session, epoch) = session_epoch(&mut reader)?;
+                Self::DeferLive { session, epoch, defer: reader.flag()? }
             }
             tag::SENT_AWAY => {
                 let (session, epoch) = session_epoch(&mut reader)?;

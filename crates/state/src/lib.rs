@@ -21,6 +21,7 @@ pub mod machine;
 pub mod partition;
 pub mod topic_trie;
 
+mod deferred;
 mod delivery;
 mod dispatch;
 mod displaced;

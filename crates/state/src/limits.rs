@@ -6,6 +6,10 @@
 /// its end costs one block (12 KiB), not the backlog.
 pub const QUEUE_BLOCK_MESSAGES: u64 = 512;
 
+/// Live messages that a session defers behind retained ones. With one more, all of them enter the queue. They are part of one
+/// checkpoint record: 460 kB at most.
+pub const DEFERRED_MESSAGES_MAX: u64 = 20_000;
+
 /// Highest window of unacknowledged messages per session, whatever client and configuration ask for. 40 bytes each.
 pub const INFLIGHT_MESSAGES_MAX: u16 = 16_384;
 

@@ -344,6 +344,7 @@ impl Partition {
         }
         self.totals.online -= 1;
         self.sessions.set_presence(id, Presence::Offline { since: self.state.now }, expiry);
+        self.with_session(id, effects, |delivery, session, marks| delivery.resume_live(session, marks));
         self.share_closed(id, effects);
         self.fire_undelayed_will(id, effects);
     }
@@ -464,6 +465,9 @@ impl Partition {
             }
             Command::Unsubscribe { session, epoch, filters } => {
                 self.unsubscribe(place, session, epoch, &filters, effects);
+            }
+            Command::DeferLive { session, epoch, defer } => {
+                self.defer_live(place, (session, epoch), defer, effects);
             }
             Command::Purge { client_id } => self.purge(place, client_id.as_str(), effects),
             Command::NodeDown { node, incarnation } => self.node_down(node, incarnation, effects),
@@ -597,8 +601,8 @@ fn session_info(session: &Session) -> SessionInfo {
         expiry: session.expiry,
         durable: session.durable,
         subscriptions: session.subscriptions.len(),
-        queued_messages: session.queue.len(),
-        queued_bytes: session.queue.bytes(),
+        queued_messages: session.unsent_messages(),
+        queued_bytes: session.unsent_bytes(),
         inflight: session.inflight.len(),
     }
 }

@@ -14,6 +14,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use quorate_codec::{QoS, SubscriptionOptions, Text, TopicFilter};
 
 use crate::command::{Identity, SessionExpiry, SubscribeFilter};
+use crate::deferred::Deferred;
 use crate::drops::Drops;
 use crate::encode::{flag_and_voucher, put_flag_and_voucher};
 use crate::expiry::{SessionTimers, session_end, will_due};
@@ -23,7 +24,7 @@ use crate::ids::{Epoch, Incarnation, NodeId, Owner, SessionId, Timestamp};
 use crate::inbound::Inbound;
 use crate::inflight::Inflight;
 use crate::joined_shares::JoinedShares;
-use crate::queue::Queue;
+use crate::queue::{Queue, Queued};
 use crate::reply::{expiry, owner, put_expiry, put_owner};
 use crate::will::{HeldWill, message_ref, put_message_ref};
 use crate::wire::{DecodeError, Reader, own_text, put_text};
@@ -83,6 +84,8 @@ pub(crate) struct Session {
     pub(crate) will: Option<HeldWill>,
     pub(crate) joined_shares: JoinedShares,
     pub(crate) queue: Queue,
+    /// Set while retained messages enter the queue: live ones wait here.
+    pub(crate) deferred: Option<Box<Deferred>>,
     pub(crate) drops: Drops,
     pub(crate) dirty: u8,
     /// The checkpoint has records of it.
@@ -95,6 +98,28 @@ impl Session {
             Presence::Online(owner) => Some(owner),
             Presence::Offline { .. } => None,
         }
+    }
+
+    /// Queued and deferred messages, in the order in which they will be sent.
+    pub(crate) fn unsent(&self) -> impl Iterator<Item = &Queued> {
+        self.queue.iter().chain(self.deferred.iter().flat_map(|deferred| deferred.messages()))
+    }
+
+    /// How many those are.
+    pub(crate) fn unsent_messages(&self) -> u64 {
+        self.queue.len() + self.deferred.as_ref().map_or(0, |deferred| deferred.messages().len() as u64)
+    }
+
+    /// The sum of their sizes.
+    pub(crate) fn unsent_bytes(&self) -> u64 {
+        self.queue.bytes() + self.deferred.as_ref().map_or(0, |deferred| deferred.bytes())
+    }
+
+    /// Stops deferring: the deferred messages go to the end of the queue. Returns whether it was deferring.
+    pub(crate) fn queue_deferred(&mut self) -> bool {
+        let Some(deferred) = self.deferred.take() else { return false };
+        deferred.messages().iter().for_each(|queued| self.queue.push(*queued));
+        true
     }
 
     /// When it ends by time.
@@ -215,6 +240,7 @@ impl Session {
             will: None,
             joined_shares: JoinedShares::default(),
             queue: Queue::default(),
+            deferred: None,
             drops: Drops::default(),
             dirty: 0,
             stored: false,

@@ -347,10 +347,11 @@ fn level_3_commands() -> Vec<Command> {
         set_limits(Overflow::DropOldest),
         set_limits(Overflow::DropNewest),
         set_limits(Overflow::RejectPublisher),
+        Command::DeferLive { session, epoch, defer: true },
     ]
 }
 
-/// A partition with other limits than it began with, and with the wills of level 3 in all their places: held, of a connection that lost its session, due, on its way, and of a
+/// A partition with other limits than it began with, a deferred message, and the wills of level 3 in all their places: held, of a connection that lost its session, due, on its way, and of a
 /// connection that the cluster ended.
 fn partition_with_wills() -> Partition {
     let mut partition = Partition::new(PartitionConfig::new(GroupId(3)));
@@ -369,6 +370,8 @@ fn partition_with_wills() -> Partition {
         Command::Disconnect { session, epoch, expiry: None, normal: false }
     };
     let (session, epoch) = of(4);
+    let everything = SubscribeFilter { filter: filter("#"), ..subscribe_filters().remove(0) };
+    let live = Message { qos: QoS::AtLeastOnce, ..plain_message() };
     let target = PublishTarget { group: GroupId(4), store_retained: true, fan_out: true };
     let commands = vec![
         connect("due", Voucher::Nothing),
@@ -383,6 +386,9 @@ fn partition_with_wills() -> Partition {
         Command::PublishWill { will: WillId(1), targets: vec![target] },
         closed(1),
         Command::SentAway { session, epoch },
+        Command::Subscribe { session: SessionId(3), epoch: Epoch(3), filters: vec![everything] },
+        Command::DeferLive { session: SessionId(3), epoch: Epoch(3), defer: true },
+        Command::Publish { message: live, store_retained: false, fan_out: true },
     ];
     let stream = StreamId::Node(NodeId(2), Incarnation(5));
     let segment =

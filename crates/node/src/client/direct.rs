@@ -13,13 +13,14 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use bytes::Bytes;
-use quorate_codec::{PacketId, PublishQoS, QoS, Text, TopicName};
+use quorate_codec::{PacketId, PublishQoS, QoS};
 use quorate_connection::{Delivery, NotSent};
 use quorate_state::Message;
 use quorate_state::effect::DropReason;
 
-use super::limits::{OUTPUT_BYTES_MAX, QUEUED_COPY_BYTES_MAX, QUEUED_MESSAGE_OVERHEAD_BYTES};
+use super::deferred::Deferred;
+use super::limits::OUTPUT_BYTES_MAX;
+use super::queued::{Queued, owned};
 use super::{Client, ClientConfig};
 use crate::durable::Durable;
 use crate::edge::{ClientOutput, DirectDelivery, DirectMessage, SessionDelivery};
@@ -34,41 +35,9 @@ pub(super) struct Outgoing {
     /// Messages of the partition that found the window full. The partition keeps to the same window, so this holds only
     /// what others took of it: direct messages of a transient session, or an earlier connection with a larger one.
     waiting: VecDeque<SessionDelivery>,
+    /// Set while live messages wait behind retained ones. Boxed, because an idle connection has none.
+    deferred: Option<Box<Deferred>>,
 }
-
-/// A message and how it is to be delivered.
-#[derive(Debug)]
-struct Queued {
-    qos: QoS,
-    retain: bool,
-    identifiers: Vec<u32>,
-    /// Remaining lifetime in seconds at `since`.
-    expiry_s: Option<u32>,
-    since: Duration,
-    message: Arc<DirectMessage>,
-}
-
-impl Queued {
-    fn bytes(&self) -> usize {
-        let message = &self.message.message;
-        let variable = message.topic.as_str().len() + message.properties.len() + message.payload.len();
-        variable + QUEUED_MESSAGE_OVERHEAD_BYTES
-    }
-
-    /// Remaining lifetime: [MQTT-3.3.2-6] the time waited here is taken off. `Err` when it has passed.
-    fn expiry_left(&self, now: Duration) -> Result<Option<u32>, Expired> {
-        let Some(expiry_s) = self.expiry_s else { return Ok(None) };
-        let waited = now.saturating_sub(self.since);
-        let lifetime = Duration::from_secs(u64::from(expiry_s));
-        if waited > Duration::ZERO && waited >= lifetime {
-            return Err(Expired);
-        }
-        let waited_s = u32::try_from(waited.as_secs()).unwrap_or(u32::MAX);
-        Ok(Some(expiry_s.saturating_sub(waited_s)))
-    }
-}
-
-struct Expired;
 
 impl Outgoing {
     /// Whether messages wait for room in the output rather than for the client.
@@ -82,9 +51,45 @@ impl Outgoing {
             || self.queue_bytes * 2 >= config.direct_queue_bytes_max
     }
 
+    /// Retained messages are coming: live ones wait.
+    pub(super) fn expect_retained(&mut self, now: Duration) {
+        self.deferred.get_or_insert_default().expect_retained(now);
+    }
+
+    /// The node has no more retained messages.
+    pub(super) fn retained_ended(&mut self) {
+        if let Some(deferred) = &mut self.deferred {
+            deferred.all_given();
+        }
+    }
+
+    /// Whether live messages wait, or would have to.
+    pub(super) fn is_deferring(&self) -> bool {
+        self.deferred.is_some()
+    }
+
+    /// When the waiting live messages leave at the latest.
+    pub(super) fn deferred_until(&self) -> Option<Duration> {
+        self.deferred.as_ref().filter(|deferred| deferred.len() > 0)?.until()
+    }
+
+    /// The oldest deferred message, if there are too many.
+    fn pop_excess(&mut self, config: &ClientConfig) -> Option<Queued> {
+        let deferred = self.deferred.as_mut()?;
+        let is_over = deferred.len() > config.direct_queue_messages_max
+            || deferred.bytes() > config.direct_queue_bytes_max;
+        if is_over { deferred.pop() } else { None }
+    }
+
+    /// The oldest deferred message, if it may leave.
+    fn pop_ready(&mut self, config: &ClientConfig) -> Option<Queued> {
+        let deferred = self.deferred.as_mut()?;
+        if deferred.until().is_none() { deferred.pop() } else { self.pop_excess(config) }
+    }
+
     /// Forgets everything; how many messages that were.
     pub(super) fn clear(&mut self) -> u64 {
-        let dropped = self.queue.len() as u64;
+        let dropped = (self.queue.len() + self.deferred.as_deref().map_or(0, Deferred::len)) as u64;
         *self = Outgoing::default();
         dropped
     }
@@ -95,7 +100,36 @@ impl Client {
     pub(super) fn deliver_direct(&mut self, delivery: DirectDelivery, out: &mut ClientOutput, now: Duration) {
         let DirectDelivery { qos, retain, identifiers, message } = delivery;
         let expiry_s = message.message.expiry_s;
-        self.offer(Queued { qos, retain, identifiers, expiry_s, since: now, message }, out, now);
+        self.offer_behind_deferred(
+            Queued { qos, retain, identifiers, expiry_s, since: now, message },
+            out,
+            now,
+        );
+    }
+
+    fn offer_behind_deferred(&mut self, queued: Queued, out: &mut ClientOutput, now: Duration) {
+        let Some(deferred) = &mut self.outgoing.deferred else { return self.offer(queued, out, now) };
+        deferred.push(queued);
+        if let Some(oldest) = self.outgoing.pop_excess(&self.config) {
+            self.offer(oldest, out, now);
+        }
+    }
+
+    /// Sends deferred messages whose wait is over or that are too many, no faster than the client takes them.
+    pub(super) fn pump_deferred(&mut self, out: &mut ClientOutput, now: Duration) {
+        let is_slow = self.is_slow();
+        let Some(deferred) = &mut self.outgoing.deferred else { return };
+        if is_slow {
+            // Live messages could not be sent either.
+            deferred.prolong(now);
+        }
+        deferred.update(self.outgoing.queue.is_empty(), now);
+        while self.wants_direct()
+            && let Some(queued) = self.outgoing.pop_ready(&self.config)
+        {
+            self.offer(queued, out, now);
+        }
+        self.outgoing.deferred.take_if(|deferred| deferred.until().is_none() && deferred.len() == 0);
     }
 
     /// A retained message for a new subscription: sent with RETAIN set [MQTT-3.3.1-8].
@@ -108,9 +142,16 @@ impl Client {
         out: &mut ClientOutput,
         now: Duration,
     ) {
+        let must_follow =
+            self.outgoing.deferred.as_ref().is_some_and(|deferred| deferred.has_value_of(&message.topic));
         let message = Arc::new(DirectMessage { message });
         let identifiers = identifier.into_iter().collect();
-        self.offer(Queued { qos, retain: true, identifiers, expiry_s, since: now, message }, out, now);
+        let queued = Queued { qos, retain: true, identifiers, expiry_s, since: now, message };
+        if must_follow {
+            self.offer_behind_deferred(queued, out, now);
+        } else {
+            self.offer(queued, out, now);
+        }
     }
 
     /// A message that the session's partition holds.
@@ -167,6 +208,11 @@ impl Client {
             let queued = !self.outgoing.queue.is_empty() && self.has_window();
             if let Some(queued) = queued.then(|| self.outgoing.queue.pop_front()).flatten() {
                 self.outgoing.queue_bytes -= queued.bytes();
+                if queued.retain
+                    && let Some(deferred) = &mut self.outgoing.deferred
+                {
+                    deferred.prolong(now);
+                }
                 self.send_queued(&queued, out, now);
             } else if !waiting {
                 return;
@@ -287,21 +333,6 @@ impl Client {
         }
         self.outgoing.packet_ids.acquire(Holder::Partition(session.packet_id))
     }
-}
-
-/// A small message is copied before it waits: it shares the storage of all that its publisher sent with it, and would
-/// keep that in memory. A large one is most of that storage, and may wait for many sessions.
-fn owned(shared: Arc<DirectMessage>) -> Arc<DirectMessage> {
-    let message = &shared.message;
-    if message.topic.as_str().len() + message.properties.len() + message.payload.len() > QUEUED_COPY_BYTES_MAX
-    {
-        return shared;
-    }
-    let copy = |bytes: &Bytes| Bytes::copy_from_slice(bytes);
-    let topic = Text::new(copy(message.topic.text().as_bytes())).expect("a copy of a valid text is valid");
-    let topic = TopicName::new(topic).expect("a copy of a valid topic name is valid");
-    let [properties, payload] = [copy(&message.properties), copy(&message.payload)];
-    Arc::new(DirectMessage { message: Message { topic, properties, payload, ..message.clone() } })
 }
 
 fn publish_qos(qos: QoS, packet_id: Option<PacketId>) -> PublishQoS {

@@ -161,7 +161,8 @@ impl Client {
     }
 
     /// SUBSCRIBE was read.
-    pub(super) fn subscribe(&mut self, subscribe: &Subscribe, out: &mut ClientOutput) {
+    pub(super) fn subscribe(&mut self, subscribe: &Subscribe, out: &mut ClientOutput, now: Duration) {
+        let is_first = self.subscribing.filters.is_empty();
         let mut verdicts = Vec::with_capacity(subscribe.filters.len());
         let mut asked = Vec::with_capacity(subscribe.filters.len());
         let mut system = Vec::new();
@@ -187,6 +188,11 @@ impl Client {
         if asked.is_empty() {
             self.subscribed(packet_id, &[], out);
         } else {
+            // Live messages can arrive before the first retained one. With earlier subscriptions they are expected then, and must
+            // not wait for the barrier.
+            if is_first {
+                self.outgoing.expect_retained(now);
+            }
             out.requests.push(ClientRequest::Subscribe { packet_id, filters: asked });
         }
     }

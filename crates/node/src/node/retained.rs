@@ -18,9 +18,10 @@ use quorate_state::{ConnId, GroupId, Message};
 
 use super::Node;
 use super::clients::Op;
+use super::connection::Held;
 use super::retained_bounds::Bounds;
 use crate::edge::ClientEvent;
-use crate::limits::RETAINED_READERS_MAX;
+use crate::limits::{RETAINED_READERS_MAX, RETAINED_STALL_MAX};
 use crate::peer::{PeerMessage, RetainedFound, RetainedMessage};
 use answers::Questions;
 pub(super) use answers::Wanted;
@@ -48,6 +49,8 @@ pub(super) struct RetainedReads {
     in_line: BTreeSet<ConnId>,
     /// Those whose session's partition takes no more for now.
     without_room: BTreeSet<ConnId>,
+    /// Those whose partition defers live messages, with the time of their last retained message.
+    deferring: BTreeMap<ConnId, Duration>,
     /// Some connection that was full is so no more.
     freed: bool,
     questions: Questions,
@@ -72,6 +75,12 @@ impl RetainedReads {
         }
         self.reading.remove(&conn);
         self.without_room.remove(&conn);
+        self.deferring.remove(&conn);
+    }
+
+    /// Whether more retained messages may come for a connection.
+    pub(super) fn has_more(&self, conn: ConnId) -> bool {
+        self.readers.get(&conn).is_some_and(Reads::has_more)
     }
 
     /// Whether so much of a connection waits to be read that its next SUBACK has to wait too.
@@ -91,6 +100,7 @@ impl RetainedReads {
             && self.queries.is_empty()
             && self.reading.is_empty()
             && self.in_line.is_empty()
+            && self.deferring.is_empty()
     }
 
     /// Whether there are questions that can be answered now, or asked, or SUBACKs that may leave.
@@ -133,8 +143,7 @@ impl Node {
             }
             return;
         }
-        let together = self.control().is_some_and(|control| control.level() >= RETAINED_BATCHES_LEVEL);
-        let asks = if together { Asks::Together } else { Asks::Singly };
+        let asks = if self.reads_in_batches() { Asks::Together } else { Asks::Singly };
         let partitions = self.config.cluster.partitions;
         let incarnation = self.incarnation.0 << QUERY_BITS;
         let RetainedReads { next, readers, freed, .. } = &mut self.retained;
@@ -167,8 +176,7 @@ impl Node {
     fn put_question(&mut self, question: Question) {
         let Question { group, query, mut filters, after, room } = question;
         let Some(leader) = self.leader_of(group) else { return };
-        let together = self.control().is_some_and(|control| control.level() >= RETAINED_BATCHES_LEVEL);
-        if together {
+        if self.reads_in_batches() {
             self.send(leader, PeerMessage::RetainedRead { group, query, filters, after, room });
         } else if let Some(wish) = filters.pop() {
             let (filter, until) = (wish.filter, wish.until);
@@ -196,6 +204,10 @@ impl Node {
     }
 
     pub(super) fn tick_retained(&mut self, now: Duration) {
+        let stalled = self.retained.deferring.iter().filter(|(_, at)| now >= **at + RETAINED_STALL_MAX);
+        for conn in stalled.map(|(conn, _)| *conn).collect::<Vec<_>>() {
+            self.resume_live(conn);
+        }
         let mut late = Vec::new();
         for (conn, reads) in &mut self.retained.readers {
             let questions = reads.late_questions(now);
@@ -235,7 +247,11 @@ impl Node {
     /// An answer arrives.
     pub(super) fn retained_found(&mut self, query: u64, found: RetainedFound, now: Duration) {
         let Some((conn, group)) = self.retained.queries.remove(&query) else { return };
-        self.give_retained(conn, group, found);
+        self.give_retained(conn, group, found, now);
+        if self.retained.readers.get_mut(&conn).is_some_and(Reads::take_end) {
+            self.resume_live(conn);
+            self.client(conn, ClientEvent::RetainedEnded);
+        }
         self.retained_goes_on(conn, now);
     }
 
@@ -255,7 +271,7 @@ impl Node {
     }
 
     /// Hands retained messages to the connection, or to its durable session when they need an acknowledgement.
-    fn give_retained(&mut self, conn: ConnId, group: GroupId, found: RetainedFound) {
+    fn give_retained(&mut self, conn: ConnId, group: GroupId, found: RetainedFound, now: Duration) {
         let Some(reads) = self.retained.readers.get_mut(&conn) else { return };
         let Some(connection) = self.connections.all.get(&conn) else { return };
         let (home, held) = (connection.group, connection.held.clone());
@@ -277,9 +293,33 @@ impl Node {
         if direct {
             reads.gave();
         }
+        if reads.has_more() && (direct || !durable.is_empty()) {
+            self.defer_live(conn, now);
+        }
         if let Some(held) = held.filter(|_| !durable.is_empty()) {
             let command = Command::Enqueue { session: held.session, epoch: held.epoch, messages: durable };
             self.push(home, &command, Op::Quiet);
         }
+    }
+
+    /// Has the partition of a durable session keep live messages back until `resume_live`. A read that one answer completes
+    /// needs neither.
+    fn defer_live(&mut self, conn: ConnId, now: Duration) {
+        let Some((home, Held { session, epoch, durable: true })) = self.held(conn) else { return };
+        if self.reads_in_batches() && self.retained.deferring.insert(conn, now).is_none() {
+            self.push(home, &Command::DeferLive { session, epoch, defer: true }, Op::Quiet);
+        }
+    }
+
+    fn resume_live(&mut self, conn: ConnId) {
+        if self.retained.deferring.remove(&conn).is_some()
+            && let Some((home, Held { session, epoch, .. })) = self.held(conn)
+        {
+            self.push(home, &Command::DeferLive { session, epoch, defer: false }, Op::Quiet);
+        }
+    }
+
+    fn reads_in_batches(&self) -> bool {
+        self.control().is_some_and(|control| control.level() >= RETAINED_BATCHES_LEVEL)
     }
 }

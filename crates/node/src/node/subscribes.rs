@@ -93,8 +93,9 @@ impl Node {
                 continue;
             }
             let Waiting { packet_id, reasons, retained, .. } = waiting;
-            self.client(conn, ClientEvent::Subscribed { packet_id, reasons });
             self.retained.begin(conn, retained, &bounds);
+            let retained = self.retained.has_more(conn);
+            self.client(conn, ClientEvent::Subscribed { packet_id, reasons, retained });
         }
     }
 }

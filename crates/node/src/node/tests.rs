@@ -84,6 +84,8 @@ struct World {
     members: BTreeMap<NodeId, Member>,
     network: VecDeque<(NodeId, NodeId, PeerMessage)>,
     cut: BTreeSet<(NodeId, NodeId)>,
+    /// While set, answers with retained messages end here instead of arriving.
+    late_retained: Option<Vec<(NodeId, NodeId, PeerMessage)>>,
     /// Nodes whose disk hangs, with the last write that waits.
     hung: BTreeMap<NodeId, Option<u64>>,
     snapshots: BTreeMap<(GroupId, u64), Records>,
@@ -191,6 +193,7 @@ impl World {
             members: BTreeMap::new(),
             network: VecDeque::new(),
             cut: BTreeSet::new(),
+            late_retained: None,
             hung: BTreeMap::new(),
             snapshots: BTreeMap::new(),
             operated: Vec::new(),
@@ -335,7 +338,9 @@ impl World {
     fn drain(&mut self) {
         while let Some((from, to, message)) = self.network.pop_front() {
             let down = self.members.get(&to).is_none_or(|member| member.down);
-            if !down && !self.cut.contains(&(from, to)) {
+            if let (Some(late), PeerMessage::RetainedFound { .. }) = (&mut self.late_retained, &message) {
+                late.push((from, to, message));
+            } else if !down && !self.cut.contains(&(from, to)) {
                 self.event(to, Event::Peer(from, message));
             }
         }

@@ -146,6 +146,7 @@ impl ConnectionTrace {
             | ClientEvent::Unsubscribed { .. }
             | ClientEvent::Retained { .. }
             | ClientEvent::RetainedGiven
+            | ClientEvent::RetainedEnded
             | ClientEvent::Ended
             | ClientEvent::Close(_) => (),
         }

@@ -7,6 +7,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use quorate_codec::{Text, TopicFilter};
 
 use crate::config::PartitionConfig;
+use crate::deferred::Deferred;
 use crate::drops::Drops;
 use crate::group_state::put_meta_head;
 use crate::hash::records_hash;
@@ -202,10 +203,8 @@ impl Partition {
                 self.owner_of(kind::IDENTIFIERS, SessionId(key.u64()?))?.identifiers = identifiers;
             }
             kind::DELIVERY => {
-                let (inflight, queue) = delivery_of(content).map_err(bad)?;
                 let session = self.owner_of(kind::DELIVERY, SessionId(key.u64()?))?;
-                session.inflight = inflight;
-                session.queue = queue;
+                restore_delivery(session, content).map_err(bad)?;
             }
             kind::INBOUND => {
                 let mut reader = Reader::new(content);
@@ -285,8 +284,8 @@ impl Partition {
             let totals = &mut self.totals;
             totals.online += u64::from(session.owner().is_some());
             totals.subscriptions += session.subscriptions.len() as u64;
-            totals.queued_messages += session.queue.len();
-            totals.queued_bytes += session.queue.bytes();
+            totals.queued_messages += session.unsent_messages();
+            totals.queued_bytes += session.unsent_bytes();
             totals.inflight += session.inflight.len() as u64;
             if let Some(will) = session.will {
                 self.live.add(will.message.index, 1);
@@ -294,7 +293,8 @@ impl Partition {
             let inflight = session.inflight.iter().map(|message| &message.queued);
             let inflight = inflight.filter(|queued| !queued.is_received());
             let mut shared = 0;
-            for queued in session.queue.iter().chain(inflight) {
+            let deferred = session.deferred.iter().flat_map(|deferred| deferred.messages());
+            for queued in session.queue.iter().chain(deferred).chain(inflight) {
                 if queued.identifiers != 0 && session.identifiers.set(queued.identifiers).is_empty() {
                     let source = DecodeError::Order { at: 0 };
                     return Err(RestoreError::Content { kind: kind::IDENTIFIERS, source });
@@ -398,16 +398,22 @@ fn delivery_content(session: &Session) -> Vec<u8> {
     out.put_u64_le(positions.start);
     out.put_u64_le(positions.end);
     session.inflight.encode(&mut out);
+    if let Some(deferred) = &session.deferred {
+        deferred.encode(&mut out);
+    }
     out.into()
 }
 
-fn delivery_of(content: &Bytes) -> Result<(Inflight, Queue), DecodeError> {
+fn restore_delivery(session: &mut Session, content: &Bytes) -> Result<(), DecodeError> {
     let mut reader = Reader::new(content);
     let start = reader.u64()?;
     let end = reader.u64()?;
-    let inflight = Inflight::decode(&mut reader)?;
-    reader.done()?;
-    Ok((inflight, Queue::restored(start..end.max(start))))
+    session.queue = Queue::restored(start..end.max(start));
+    session.inflight = Inflight::decode(&mut reader)?;
+    if reader.at() < content.len() {
+        session.deferred = Some(Box::new(Deferred::decode(&mut reader)?));
+    }
+    reader.done()
 }
 
 fn route_content(route: StreamSeq) -> Vec<u8> {

@@ -173,6 +173,7 @@ impl Partition {
             let Some((session, _)) = self.sessions.get_mut(id) else { continue };
             let mut gone = session.inflight.take_where(is_lost);
             let mut kept = Queue::default();
+            session.queue_deferred();
             while let Some(queued) = session.queue.pop() {
                 if is_lost(&queued) {
                     gone.push(queued);

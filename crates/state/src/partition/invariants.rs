@@ -28,18 +28,19 @@ impl Partition {
         for session in self.sessions.iter_by_id() {
             session.inflight.check();
             assert!(session.queue.is_whole(), "a queue has all its positions");
+            assert!(session.deferred.is_none() || session.owner().is_some(), "only a connection defers");
             totals.online += u64::from(session.owner().is_some());
             totals.subscriptions += session.subscriptions.len() as u64;
-            totals.queued_messages += session.queue.len();
+            totals.queued_messages += session.unsent_messages();
             totals.queued_bytes +=
-                session.queue.iter().map(|queued| u64::from(queued.message.bytes)).sum::<u64>();
+                session.unsent().map(|queued| u64::from(queued.message.bytes)).sum::<u64>();
             totals.inflight += session.inflight.len() as u64;
             if let Some(will) = session.will {
                 live.add(will.message.index, 1);
             }
             let inflight = session.inflight.iter().map(|message| &message.queued);
             let inflight = inflight.filter(|queued| !queued.is_received());
-            let all = session.queue.iter().chain(inflight);
+            let all = session.unsent().chain(inflight);
             let all: Vec<_> = all.filter(|queued| !session.joined_shares.is_ghost(queued)).collect();
             all.iter().for_each(|queued| live.add(queued.message.index, 1));
             let shared = all.iter().filter(|queued| queued.is_shared()).count();

@@ -32,10 +32,11 @@ impl Partition {
         let waiting = self
             .sessions
             .iter_by_id()
-            .filter(|session| !session.queue.is_empty() || session.inflight.has_held());
+            .filter(|session| session.unsent_messages() > 0 || session.inflight.has_held());
         let waiting: Vec<SessionId> = waiting.map(|session| session.id).collect();
         for id in waiting {
             self.with_session(id, effects, |delivery, session, marks| {
+                delivery.resume_live(session, marks);
                 delivery.shrink(session, marks);
                 // The window may be wider.
                 delivery.fill_window(session, marks);

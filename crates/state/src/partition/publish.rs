@@ -140,7 +140,7 @@ impl Partition {
             if is_new {
                 marks.mark(session, dirty::IDENTIFIERS);
             }
-            delivery.accept(
+            delivery.accept_live(
                 session,
                 marks,
                 Queued::new(reference, copy.qos, copy.retain, expires, identifiers),
@@ -199,6 +199,27 @@ impl Partition {
                     continue;
                 }
                 delivery.accept(session, marks, Queued::new(reference, qos, true, expires, identifiers));
+            }
+        });
+    }
+
+    /// Starts or stops deferring a session's live messages behind its retained ones.
+    pub(super) fn defer_live(
+        &mut self,
+        place: Place,
+        (session, epoch): (SessionId, Epoch),
+        defer: bool,
+        effects: &mut Vec<Effect>,
+    ) {
+        if !self.is_current(place, session, epoch, effects) {
+            return;
+        }
+        self.with_session(session, effects, |delivery, session, marks| {
+            if defer {
+                session.deferred.get_or_insert_default();
+                marks.mark(session, dirty::DELIVERY);
+            } else {
+                delivery.resume_live(session, marks);
             }
         });
     }

@@ -111,7 +111,10 @@ impl Partition {
             owes_wills: is_awaited && self.owes(connect.client_id.as_str()),
         };
         self.answer(place, session, connected, effects);
-        self.with_session(session, effects, |delivery, session, marks| delivery.fill_window(session, marks));
+        self.with_session(session, effects, |delivery, session, marks| {
+            delivery.resume_live(session, marks);
+            delivery.fill_window(session, marks);
+        });
     }
 
     fn create_session(&mut self, connect: &Connect, expiry: SessionExpiry) -> SessionId {

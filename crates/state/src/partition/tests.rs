@@ -10,6 +10,7 @@ use crate::ids::{CONTROL, StreamId};
 use crate::retained::RetainedLook;
 use crate::testing::*;
 
+mod deferred;
 mod exactly_once;
 mod explain;
 mod fit;

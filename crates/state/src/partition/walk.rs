@@ -50,13 +50,13 @@ impl<'a> SessionRef<'a> {
     /// Queued messages.
     #[must_use]
     pub fn queued_messages(&self) -> u64 {
-        self.session.queue.len()
+        self.session.unsent_messages()
     }
 
     /// Queued bytes.
     #[must_use]
     pub fn queued_bytes(&self) -> u64 {
-        self.session.queue.bytes()
+        self.session.unsent_bytes()
     }
 
     /// Messages sent on the present connection and not acknowledged.

@@ -290,3 +290,69 @@ fn more_retained_messages_are_asked_for_when_there_is_room() {
     client.timeout();
     assert_eq!(taken(&mut client), 1);
 }
+
+/// A client whose SUBSCRIBE was answered, and retained messages are to come.
+fn expecting() -> Harness {
+    let mut client = Harness::transient();
+    client.send(subscribe(1, &[("#", ONE)]));
+    let (packet_id, reasons) = (Durable::committed(id(1)), vec![ReasonCode::GRANTED_QOS_1]);
+    client.event(ClientEvent::Subscribed { packet_id, reasons, retained: true });
+    client.received();
+    client
+}
+
+fn retained(topic: &str, payload: &str) -> ClientEvent {
+    let message = message(topic, ONE, payload);
+    ClientEvent::Retained { qos: ONE, identifier: None, expiry_s: None, message }
+}
+
+#[test]
+fn live_messages_come_after_the_retained_ones() {
+    let mut client = expecting();
+    client.direct(delivery(ONE, "live"));
+    client.event(retained("a", "1"));
+    client.direct(delivery(ZERO, "live 0"));
+    client.event(retained("b", "2"));
+    assert_eq!(payloads(&client.publishes()), ["1", "2"]);
+    client.event(ClientEvent::RetainedEnded);
+    client.direct(delivery(ZERO, "later"));
+    assert_eq!(payloads(&client.publishes()), ["live", "live 0", "later"]);
+}
+
+#[test]
+fn first_subscription_gets_nothing_live_before_its_retained_messages() {
+    let mut client = Harness::transient();
+    client.send(subscribe(1, &[("#", ONE)]));
+    client.direct(delivery(ZERO, "early"));
+    assert_eq!(client.received(), []);
+    let (packet_id, reasons) = (Durable::committed(id(1)), vec![ReasonCode::GRANTED_QOS_1]);
+    client.event(ClientEvent::Subscribed { packet_id, reasons, retained: false });
+    assert!(matches!(client.received()[..], [Packet::SubAck(_), Packet::Publish(_)]));
+    client.send(subscribe(2, &[("other", ONE)]));
+    client.direct(delivery(ZERO, "of the first"));
+    assert_eq!(payloads(&client.publishes()), ["of the first"]);
+}
+
+#[test]
+fn retained_message_does_not_overtake_a_value_of_its_topic() {
+    let mut client = expecting();
+    let message = Message { retain: true, ..message("t", ZERO, "may be older") };
+    client.direct(DirectDelivery { message: Arc::new(DirectMessage { message }), ..delivery(ZERO, "") });
+    client.event(retained("t", "may be newer"));
+    client.event(retained("a", "1"));
+    client.event(ClientEvent::RetainedEnded);
+    assert_eq!(payloads(&client.publishes()), ["1", "may be older", "may be newer"]);
+}
+
+#[test]
+fn order_gives_way_to_the_limit_and_to_a_silent_partition() {
+    let mut client = expecting();
+    for number in 0..5 {
+        client.direct(delivery(ZERO, &number.to_string()));
+    }
+    assert_eq!(payloads(&client.publishes()), ["0"], "there is room for four");
+    client.now = client.client.poll_timeout().unwrap();
+    client.timeout();
+    assert_eq!(payloads(&client.publishes()), ["1", "2", "3", "4"]);
+    assert!(client.dropped().is_empty());
+}

@@ -84,6 +84,7 @@ fn connack_suback_and_pubcomp_wait_for_a_fresh_lease() {
     harness.event(ClientEvent::Subscribed {
         packet_id: Durable::committed(id(1)),
         reasons: vec![ReasonCode::GRANTED_QOS_1],
+        retained: false,
     });
     assert_eq!(harness.received(), []);
     harness.request_leaves();

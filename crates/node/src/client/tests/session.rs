@@ -235,6 +235,7 @@ fn incarnation_that_was_declared_dead_never_acknowledges_again() {
     harness.event(ClientEvent::Subscribed {
         packet_id: Durable::committed(id(3)),
         reasons: vec![ReasonCode::GRANTED_QOS_1],
+        retained: false,
     });
     harness.timeout();
     assert_eq!(harness.received(), []);
@@ -303,7 +304,11 @@ fn close_ends_everything_once_and_nothing_is_acknowledged_after_it() {
 
     harness.applied(1);
     let packet_id = Durable::committed(id(1));
-    harness.event(ClientEvent::Subscribed { packet_id, reasons: vec![ReasonCode::GRANTED_QOS_1] });
+    harness.event(ClientEvent::Subscribed {
+        packet_id,
+        reasons: vec![ReasonCode::GRANTED_QOS_1],
+        retained: false,
+    });
     harness.event(ClientEvent::Deliver(session_delivery(1, "x")));
     harness.event(ClientEvent::Close(ReasonCode::SESSION_TAKEN_OVER));
     harness.send(publish_1("a", 3));
@@ -404,6 +409,7 @@ fn random_lives_of_a_connection_end_once_and_promise_nothing_while_fenced() {
                         owed.push(ClientEvent::Subscribed {
                             packet_id: Durable::committed(packet_id),
                             reasons,
+                            retained: false,
                         });
                     }
                     ClientRequest::Unsubscribe { packet_id, .. } => {

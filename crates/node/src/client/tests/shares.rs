@@ -110,6 +110,7 @@ fn refused_shared_subscription_is_no_member() {
     harness.event(ClientEvent::Subscribed {
         packet_id: Durable::committed(id(1)),
         reasons: vec![ReasonCode::QUOTA_EXCEEDED],
+        retained: false,
     });
     assert_eq!(harness.routing.local_subscriptions(), 0);
 }

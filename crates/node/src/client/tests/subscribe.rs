@@ -13,7 +13,11 @@ fn subacks(harness: &mut Harness) -> Vec<(u16, Vec<ReasonCode>)> {
 }
 
 fn subscribed(packet_id: u16, reasons: &[ReasonCode]) -> ClientEvent {
-    ClientEvent::Subscribed { packet_id: Durable::committed(id(packet_id)), reasons: reasons.to_vec() }
+    ClientEvent::Subscribed {
+        packet_id: Durable::committed(id(packet_id)),
+        reasons: reasons.to_vec(),
+        retained: false,
+    }
 }
 
 fn with_subscriptions(subscriptions_max: usize) -> Harness {

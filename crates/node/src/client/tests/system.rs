@@ -16,7 +16,7 @@ fn values_of(harness: &mut Harness, packet: Packet, reasons: &[ReasonCode]) -> V
     let packet_id = Durable::committed(subscribe.packet_id);
     harness.send(packet);
     assert_eq!(harness.received(), [], "nothing before the SUBACK");
-    harness.event(ClientEvent::Subscribed { packet_id, reasons: reasons.to_vec() });
+    harness.event(ClientEvent::Subscribed { packet_id, reasons: reasons.to_vec(), retained: false });
     let mut packets = harness.received().into_iter();
     assert!(matches!(packets.next(), Some(Packet::SubAck(_))));
     let publishes = packets.map(|packet| match packet {

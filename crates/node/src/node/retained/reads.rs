@@ -104,6 +104,8 @@ pub(super) struct Reads {
     queued: Vec<Wanted>,
     queued_bytes: usize,
     given: Given,
+    /// The connection knows that it has been given everything.
+    end_told: bool,
 }
 
 impl Reads {
@@ -113,6 +115,17 @@ impl Reads {
         self.queued_bytes += subscriptions.iter().map(bytes).sum::<usize>();
         let wanted = |subscription| Wanted { subscription, bounds: Arc::clone(bounds) };
         self.queued.extend(subscriptions.into_iter().map(wanted));
+        self.end_told = false;
+    }
+
+    /// Whether some partition has yet to be read.
+    pub(super) fn has_more(&self) -> bool {
+        !self.places.is_empty() || !self.queued.is_empty()
+    }
+
+    /// True once, after the last answer.
+    pub(super) fn take_end(&mut self) -> bool {
+        !self.has_more() && !std::mem::replace(&mut self.end_told, true)
     }
 
     /// Whether so much waits that the next SUBACK has to wait too.
@@ -122,7 +135,7 @@ impl Reads {
 
     /// Whether nothing is left to do.
     pub(super) fn is_done(&self) -> bool {
-        self.places.is_empty() && self.queued.is_empty() && self.given == Given::Taken
+        !self.has_more() && self.given == Given::Taken
     }
 
     /// Whether answers are awaited that are not late.

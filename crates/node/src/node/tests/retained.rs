@@ -269,3 +269,40 @@ fn partition_that_does_not_answer_holds_up_its_own_messages_alone() {
     }
     take(&mut world, reader.0, 2, stored.len());
 }
+
+/// A durable subscriber of `t/#` that has the retained messages of all partitions but one, whose answer is still missing, when a
+/// live message with the payload `1` is committed. Returns the missing answers too.
+fn interrupted_read() -> (World, Vec<(NodeId, NodeId, PeerMessage)>) {
+    let mut world = World::new(3);
+    world.until("ready", World::ready);
+    retain(&mut world, 1, 1, &(0..8).map(|number| format!("t/{number}")).collect::<Vec<_>>(), 1);
+    world.connect(2, 1, "s", SessionExpiry::Never);
+    world.late_retained = Some(Vec::new());
+    world.subscribe(2, 1, "t/#");
+    let mut late = world.late_retained.replace(Vec::new()).unwrap();
+    let last = late.split_off(late.len() - 1);
+    late.into_iter().for_each(|(from, to, answer)| world.event(to, Event::Peer(from, answer)));
+    world.until("some retained messages", |world| !world.delivered(2, 1).is_empty());
+    world.publish(2, 1, 1, "t/live", home("s"), false);
+    world.until("the commit", |world| world.applied(2, 1) == [1]);
+    assert!(world.delivered(2, 1).iter().all(|payload| payload == "x"));
+    (world, last)
+}
+
+#[test]
+fn durable_session_gets_no_live_message_between_retained_ones() {
+    let (mut world, late) = interrupted_read();
+    world.late_retained = None;
+    world.network.extend(late);
+    world.drain();
+    assert_eq!(world.delivered(2, 1).concat(), "xxxxxxxx1");
+    assert!(world.members[&NodeId(2)].node.retained.is_idle());
+}
+
+#[test]
+fn silent_partition_does_not_keep_live_messages_from_a_durable_session() {
+    let (mut world, _) = interrupted_read();
+    let since = world.now;
+    world.until("the live message", |world| world.delivered(2, 1).concat().ends_with('1'));
+    assert!(world.now <= since + limits::RETAINED_STALL_MAX + limits::TICK);
+}

@@ -132,6 +132,9 @@ impl World {
                     .retain(|deliver| deliver.session != session || !packet_ids.contains(&deliver.packet_id));
                 Command::Acknowledge { session, epoch, packet_ids }
             }
+            60..63 if self.random.chance(50) => {
+                Command::DeferLive { session, epoch, defer: self.random.chance(70) }
+            }
             60..63 => {
                 let messages = vec![(QoS::AtLeastOnce, Some(8), self.message())];
                 Command::Enqueue { session, epoch, messages }
