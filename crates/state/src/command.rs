@@ -409,6 +409,8 @@ pub enum Command {
     SetLimits {
         /// All of them.
         limits: SessionLimits,
+        /// The limits that the change started from. Control refuses it if another change came first, which it would undo.
+        replaces: SessionLimits,
     },
     // ---- control ----
     /// Add a route. A filter's targets are a set: adding one twice needs one removal.

@@ -492,9 +492,18 @@ impl Control {
         effects.push(Effect::MembershipChanged);
     }
 
-    fn set_limits(&mut self, place: Place, limits: SessionLimits, effects: &mut Vec<Effect>) {
+    fn set_limits(
+        &mut self,
+        place: Place,
+        limits: SessionLimits,
+        replaces: SessionLimits,
+        effects: &mut Vec<Effect>,
+    ) {
         if self.level() < LIMITS_LEVEL {
             return self.refuse(place, "the level in use does not know other limits", effects);
+        }
+        if self.limits.is_some_and(|current| current != replaces && current != limits) {
+            return self.refuse(place, "another change of the limits came first: try again", effects);
         }
         if self.limits != Some(limits) {
             self.limits = Some(limits);
@@ -503,7 +512,7 @@ impl Control {
         }
         // Also when nothing is new here: whoever asks again gets what he asked for.
         for partition in 1..=self.config.partitions {
-            self.state.post(GroupId(partition), &Command::SetLimits { limits });
+            self.state.post(GroupId(partition), &Command::SetLimits { limits, replaces });
         }
     }
 
@@ -675,7 +684,7 @@ impl Apply for Control {
                 self.node_listeners(place, node, &listeners, effects);
             }
             Command::Finalize { level } => self.finalize(place, level, effects),
-            Command::SetLimits { limits } => self.set_limits(place, limits, effects),
+            Command::SetLimits { limits, replaces } => self.set_limits(place, limits, replaces, effects),
             Command::NodeRemove { node, removal } => self.node_remove(place, node, &removal, effects),
             Command::Members { group, index, voters, learners } => {
                 self.group_members(place, group, Members { index, voters, learners }, effects);

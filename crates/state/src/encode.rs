@@ -444,9 +444,10 @@ impl Command {
                 out.put_u64_le(backup.0);
                 put_backup_step(out, *step);
             }
-            Self::SetLimits { limits } => {
+            Self::SetLimits { limits, replaces } => {
                 out.put_u8(tag::SET_LIMITS);
                 limits.encode(out);
+                replaces.encode(out);
             }
             Self::Finalize { level } => {
                 out.put_u8(tag::FINALIZE);
@@ -607,7 +608,10 @@ impl Command {
                 Self::NodeListeners { node: NodeId(reader.u64()?), listeners: listeners(&mut reader)? }
             }
             tag::BACKUP => Self::Backup { backup: BackupId(reader.u64()?), step: backup_step(&mut reader)? },
-            tag::SET_LIMITS => Self::SetLimits { limits: SessionLimits::decode(&mut reader)? },
+            tag::SET_LIMITS => Self::SetLimits {
+                limits: SessionLimits::decode(&mut reader)?,
+                replaces: SessionLimits::decode(&mut reader)?,
+            },
             tag::FINALIZE => Self::Finalize { level: reader.u32()? },
             tag::NODE_REMOVE => {
                 Self::NodeRemove { node: NodeId(reader.u64()?), removal: member::removal(&mut reader)? }

@@ -495,7 +495,7 @@ impl Partition {
                 self.share_return(place, share, &dispatches, effects);
             }
             Command::Backup { backup, step } => self.state.backup(place, backup, step, effects),
-            Command::SetLimits { limits } => self.set_limits(limits, effects),
+            Command::SetLimits { limits, .. } => self.set_limits(limits, effects),
             Command::Connect { .. }
             | Command::Publish { .. }
             | Command::PublishOnce { .. }

@@ -313,16 +313,15 @@ fn partition() -> Partition {
 }
 
 fn set_limits(overflow: Overflow) -> Command {
-    Command::SetLimits {
-        limits: SessionLimits {
-            session_expiry_max_s: 86_400,
-            queue_messages_max: 1_000,
-            queue_bytes_max: 1 << 33,
-            inflight_max: 256,
-            subscriptions_max: 10_000,
-            overflow,
-        },
-    }
+    let limits = SessionLimits {
+        session_expiry_max_s: 86_400,
+        queue_messages_max: 1_000,
+        queue_bytes_max: 1 << 33,
+        inflight_max: 256,
+        subscriptions_max: 10_000,
+        overflow,
+    };
+    Command::SetLimits { limits, replaces: SessionLimits { inflight_max: 1024, ..limits } }
 }
 
 /// What level 3 added to the commands of partitions.

@@ -41,8 +41,13 @@ pub enum Operation {
         /// Level.
         level: u32,
     },
-    /// Each session is to have these limits.
-    SetLimits(SessionLimits),
+    /// Changes the limits of every session.
+    SetLimits {
+        /// The new limits.
+        limits: SessionLimits,
+        /// The limits that the change started from.
+        replaces: SessionLimits,
+    },
     /// A step of a backup in one group.
     Backup {
         /// Group.
@@ -82,7 +87,7 @@ impl Node {
         let needed = match operation {
             Operation::Backup { .. } => Some(("backups need", BACKUP_LEVEL)),
             Operation::Remove { .. } => Some(("removal needs", MEMBERSHIP_LEVEL)),
-            Operation::SetLimits(_) => Some(("other limits need", LIMITS_LEVEL)),
+            Operation::SetLimits { .. } => Some(("other limits need", LIMITS_LEVEL)),
             _ => None,
         };
         if let Some((what, needed)) = needed.filter(|(_, needed)| level < *needed) {
@@ -94,7 +99,7 @@ impl Node {
             Operation::SetDuty { node, duty } => (CONTROL, Command::NodeDuty { node, duty }),
             Operation::Remove { node, removal } => (CONTROL, Command::NodeRemove { node, removal }),
             Operation::Finalize { level } => (CONTROL, Command::Finalize { level }),
-            Operation::SetLimits(limits) => (CONTROL, Command::SetLimits { limits }),
+            Operation::SetLimits { limits, replaces } => (CONTROL, Command::SetLimits { limits, replaces }),
             Operation::Purge(client_id) => {
                 (partition_of_client(client_id.as_str(), partitions), Command::Purge { client_id })
             }

@@ -36,7 +36,7 @@ pub async fn limits(State(admin): State<AdminState>) -> Json<ApiLimits> {
     responses(
         (status = 200, description = "Done and durable: all limits", body = ApiLimits),
         (status = 400, description = "No such limit, or not a value for it", body = ErrorBody),
-        (status = 409, description = "The level in use does not know this", body = ErrorBody),
+        (status = 409, description = "The level in use does not support this, or another change came first", body = ErrorBody),
         (status = 503, description = "The cluster did not decide in time", body = ErrorBody)
     )
 )]
@@ -50,7 +50,7 @@ pub async fn set_limits(
     if dry_run {
         return Ok(Json(translate(wanted)));
     }
-    admin.operate(Operation::SetLimits(wanted), "cannot_set_limits").await?;
+    admin.operate(Operation::SetLimits { limits: wanted, replaces: in_force }, "cannot_set_limits").await?;
     tracing::info!(?wanted, "an operator has changed the limits of sessions");
     Ok(Json(translate(wanted)))
 }

@@ -258,7 +258,10 @@ fn control_with_random_commands_restores_equal() {
                 11 => {
                     let limits =
                         PartitionConfig { inflight_max: incarnation as u16, ..crate::testing::config() };
-                    Command::SetLimits { limits: limits.session_limits() }
+                    Command::SetLimits {
+                        limits: limits.session_limits(),
+                        replaces: crate::testing::config().session_limits(),
+                    }
                 }
                 9 => Command::Finalize { level: 1 + random.below(2) as u32 },
                 7 => Command::Place { group: group_id, voters: vec![node] },
@@ -380,7 +383,7 @@ fn level_changes_when_all_nodes_speak_it_and_then_keeps_older_programs_out() {
 #[test]
 fn limits_go_to_all_partitions_and_not_before_their_level() {
     let limits = PartitionConfig { inflight_max: 9, ..crate::testing::config() }.session_limits();
-    let set = || Command::SetLimits { limits };
+    let set = || Command::SetLimits { limits, replaces: limits };
     let mut group = live(1);
     assert!(is_refused(&group.one(set())), "programs of level 1 cannot read it");
     assert_eq!(group.machine.limits(), None);
@@ -392,6 +395,20 @@ fn limits_go_to_all_partitions_and_not_before_their_level() {
     let records: Store = group.machine.records().collect();
     let restored = Control::restore(group.machine.applied(), read_records(&records)).unwrap();
     assert_eq!(restored.limits(), Some(limits));
+}
+
+#[test]
+fn change_of_limits_never_undoes_one_that_it_has_not_seen() {
+    let mut group = live(1);
+    group.one(Command::NodeUp { node: NodeRecord { level: 3, ..node_record(1, "n1", 1, 1) } });
+    group.one(Command::Finalize { level: 3 });
+    let mut takes = |limits, replaces| !is_refused(&group.one(Command::SetLimits { limits, replaces }));
+    let start = crate::testing::config().session_limits();
+    let first = SessionLimits { inflight_max: 9, ..start };
+    assert!(takes(first, start));
+    assert!(takes(first, start), "a repeat changes nothing");
+    assert!(!takes(SessionLimits { queue_messages_max: 5, ..start }, start));
+    assert!(takes(SessionLimits { queue_messages_max: 5, ..first }, first));
 }
 
 #[test]

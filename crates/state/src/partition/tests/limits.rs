@@ -8,7 +8,7 @@ use crate::effect::DropReason;
 fn set(group: &mut Driven<Partition>, change: impl FnOnce(&mut SessionLimits)) -> Vec<Effect> {
     let mut limits = group.machine.config().session_limits();
     change(&mut limits);
-    group.run_from(StreamId::Group(CONTROL), &[Command::SetLimits { limits }])
+    group.run_from(StreamId::Group(CONTROL), &[Command::SetLimits { limits, replaces: limits }])
 }
 
 #[test]

@@ -189,7 +189,7 @@ impl World {
                     2 => limits.queue_bytes_max = self.random.below(2_000),
                     _ => limits.inflight_max = 1 + self.random.below(8) as u16,
                 }
-                Command::SetLimits { limits }
+                Command::SetLimits { limits, replaces: limits }
             }
             63 => Command::Purge { client_id: text(CLIENTS[self.random.below(6) as usize]) },
             _ => {
