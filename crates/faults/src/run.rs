@@ -14,8 +14,8 @@ use quorate_tests::let_pass;
 use crate::check::{CHECKERS, Index, PARTITIONS, told};
 use crate::cluster::Cluster;
 use crate::history::{Event, HARNESS, Moment, Recorder, What};
+use crate::leader_monitor::LeaderMonitor;
 use crate::load::Load;
-use crate::lookout::Lookout;
 use crate::nemesis::Nemesis;
 use crate::random::Random;
 use crate::stalls::Stalls;
@@ -183,11 +183,11 @@ fn one_fault(
     // Not of a fault that makes nodes too slow to say.
     let elections = holds.no_election.then(|| cluster.elections()).transpose()?;
     let silenced = done.silenced.clone();
-    let lookout =
-        nemesis.name().starts_with(PARTITIONS).then(|| Lookout::start(cluster, recorder, &silenced));
+    let monitor =
+        nemesis.name().starts_with(PARTITIONS).then(|| LeaderMonitor::start(cluster, recorder, &silenced));
     let since = recorder.note(HARNESS, What::FaultOk { silenced });
     let_pass(lasts);
-    drop(lookout);
+    drop(monitor);
     let proof = nemesis.proof(cluster).context("prove that it happened")?;
     let mut problems = nemesis.problems();
     let mut proof = proof;

@@ -1,4 +1,4 @@
-//! The lookout: whether nodes that are not cut off know a leader for each group, while others are.
+//! Records, during a network partition, whether the connected nodes know a leader for each group.
 //!
 //! Owns: the thread that looks and notes. Does not: judge; a checker does.
 //! Limits: one look in `LOOK_EVERY`, and as long as nodes take to answer.
@@ -18,14 +18,14 @@ use crate::history::{HARNESS, Recorder, What};
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 /// Looks again and again whether each group has a leader among the nodes that are not cut off, and notes it, until it is dropped.
-pub struct Lookout {
+pub struct LeaderMonitor {
     ended: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Lookout {
+impl LeaderMonitor {
     /// Begins to look at the nodes that run and are not silenced.
-    pub fn start(cluster: &Cluster, recorder: &Recorder, silenced: &[usize]) -> Lookout {
+    pub fn start(cluster: &Cluster, recorder: &Recorder, silenced: &[usize]) -> LeaderMonitor {
         let ended = Arc::new(AtomicBool::new(false));
         let nodes = cluster.nodes.iter().enumerate();
         let addresses: Vec<SocketAddr> = nodes
@@ -44,11 +44,11 @@ impl Lookout {
                 }
             }
         });
-        Lookout { ended, thread: Some(thread) }
+        LeaderMonitor { ended, thread: Some(thread) }
     }
 }
 
-impl Drop for Lookout {
+impl Drop for LeaderMonitor {
     fn drop(&mut self) {
         self.ended.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
