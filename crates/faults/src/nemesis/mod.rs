@@ -12,9 +12,7 @@ mod frozen_log;
 mod full_disk;
 mod hung_disk;
 mod id_fight;
-mod kill_all;
-mod kill_follower;
-mod kill_leader;
+mod kill;
 mod kill_persist;
 mod kill_recovery;
 mod link_flap;
@@ -109,9 +107,9 @@ pub struct Injected {
 /// All of them.
 pub fn all() -> Vec<Box<dyn Nemesis>> {
     vec![
-        Box::new(kill_leader::KillLeader::default()),
-        Box::new(kill_follower::KillFollower::default()),
-        Box::new(kill_all::KillAll::default()),
+        Box::new(kill::Kill::of(kill::Target::Leader)),
+        Box::new(kill::Kill::of(kill::Target::Follower)),
+        Box::new(kill::Kill::of(kill::Target::All)),
         Box::new(power_cut::PowerCut::of_one()),
         Box::new(power_cut::PowerCut::of_all()),
         Box::new(stop_leader::StopLeader::default()),
