@@ -38,10 +38,10 @@ enum ConfigCommand {
 }
 
 /// Runs the command.
-pub fn run(args: ConfigArgs) -> Outcome {
+pub async fn run(args: ConfigArgs) -> Outcome {
     let (config, form) = match args.command {
         ConfigCommand::Check { config, output } => (config, output),
-        ConfigCommand::FrontDoor(args) => return crate::block_on(front_door::run(*args)),
+        ConfigCommand::FrontDoor(args) => return front_door::run(*args).await,
     };
     let loaded = quorate_server::config::load(&config);
     if form == Output::Json {

@@ -22,6 +22,7 @@ mod http;
 mod limits;
 mod manual;
 mod message_format;
+mod message_printer;
 mod mqtt_flags;
 mod mqtt_property;
 mod mqtt_url;
@@ -172,12 +173,12 @@ fn tell(Failure { exit, error, hint }: Failure) {
 fn run(command: Command) -> Outcome {
     match command {
         Command::Serve(args) => serve::run(args),
-        Command::Config(args) => config::run(args),
+        Command::Config(args) => block_on(config::run(args)),
         Command::Cert(args) => cert::run(args),
         Command::Rescue(args) => rescue::run(args),
         Command::Restore(args) => restore::run(args),
-        Command::Completions(args) => manual::completions(args),
-        Command::Man(args) => manual::man(args),
+        Command::Completions(args) => manual::completions(args, CommandLine::command()),
+        Command::Man(args) => manual::man(args, CommandLine::command()),
         Command::Dev(args) => block_on(dev::run(args)),
         Command::Pub(args) => block_on(publish::run(args)),
         Command::Sub(args) => block_on(subscribe::run(args)),

@@ -7,11 +7,11 @@ use std::fs;
 use std::path::PathBuf;
 
 use anyhow::{Context, anyhow};
-use clap::{Arg, ArgAction, Args, Command, CommandFactory};
+use clap::{Arg, ArgAction, Args, Command};
 use clap_complete::Shell;
 
 use crate::exit::{Exit, Failure, Outcome};
-use crate::{CommandLine, output};
+use crate::output;
 
 /// Flags of `quorate completions`.
 #[derive(Args, Debug)]
@@ -40,15 +40,15 @@ pub struct ManArgs {
 }
 
 /// Prints completions.
-pub fn completions(args: CompletionsArgs) -> Outcome {
+pub fn completions(args: CompletionsArgs, mut command: Command) -> Outcome {
     let mut text = Vec::new();
-    clap_complete::generate(args.shell, &mut CommandLine::command(), "quorate", &mut text);
+    clap_complete::generate(args.shell, &mut command, "quorate", &mut text);
     Ok(output::print(&String::from_utf8_lossy(&text))?)
 }
 
 /// Prints or writes man pages.
-pub fn man(args: ManArgs) -> Outcome {
-    let command = built();
+pub fn man(args: ManArgs, mut command: Command) -> Outcome {
+    command.build();
     if args.markdown {
         return Ok(output::print(&markdown(&command))?);
     }
@@ -69,13 +69,6 @@ pub fn man(args: ManArgs) -> Outcome {
             .hint("`quorate help` has a list of them")
     })?;
     Ok(output::print(&String::from_utf8_lossy(&page(&name, command)?))?)
-}
-
-/// The command line with everything that clap fills in itself.
-fn built() -> Command {
-    let mut command = CommandLine::command();
-    command.build();
-    command
 }
 
 /// Commands that a person sees, without `help`.
@@ -109,7 +102,7 @@ Every command and option of `quorate`. This page is made from the program: `carg
     let pages = pages(command, "quorate");
     for (name, page) in &pages {
         if page.get_subcommands().next().is_none() || name == "quorate" {
-            section(page, &mut text);
+            section(page, command, &mut text);
         }
     }
     while text.ends_with("\n\n") {
@@ -118,7 +111,7 @@ Every command and option of `quorate`. This page is made from the program: `carg
     text
 }
 
-fn section(command: &Command, text: &mut String) {
+fn section(command: &Command, top: &Command, text: &mut String) {
     let name = command.get_bin_name().unwrap_or("quorate");
     text.push_str(&format!("## `{name}`\n"));
     if let Some(about) = command.get_about() {
@@ -127,6 +120,7 @@ fn section(command: &Command, text: &mut String) {
     let usage = command.clone().render_usage().to_string();
     text.push_str(&format!("```\n{}\n```\n", usage.trim_start_matches("Usage: ").trim()));
     let of_top = name == "quorate";
+    let is_of_top = |arg: &Arg| top.get_arguments().any(|top| top.get_id() == arg.get_id());
     let own = |arg: &&Arg| !arg.is_hide_set() && (of_top || !arg.is_global_set() || !is_of_top(arg));
     let args: Vec<&Arg> = command.get_arguments().filter(own).filter(|arg| !is_of_clap(arg)).collect();
     if !args.is_empty() {
@@ -136,11 +130,6 @@ fn section(command: &Command, text: &mut String) {
         }
     }
     text.push('\n');
-}
-
-/// `--color` and the like, which are described once.
-fn is_of_top(arg: &Arg) -> bool {
-    CommandLine::command().get_arguments().any(|top| top.get_id() == arg.get_id())
 }
 
 fn is_of_clap(arg: &Arg) -> bool {
@@ -188,7 +177,15 @@ fn meaning(arg: &Arg) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::ValueEnum;
+    use crate::CommandLine;
+    use clap::{CommandFactory, ValueEnum};
+
+    /// The command line with everything that clap fills in itself.
+    fn built() -> Command {
+        let mut command = CommandLine::command();
+        command.build();
+        command
+    }
 
     fn check_help(command: &Command) {
         let name = command.get_bin_name().unwrap_or("quorate").to_owned();

@@ -6,18 +6,17 @@
 
 mod json;
 mod local_time;
-mod printer;
 #[cfg(test)]
 mod tests;
 
 use std::io::{self, Write};
 
 use jiff::ZonedDateTime;
-use quorate_codec::{Publish, PublishProperties, PublishQoS, TopicName};
+use quorate_codec::{Publish, PublishProperties, TopicName};
 
 use crate::limits::FORMAT_WIDTH_MAX;
-use json::Layout;
-pub use printer::{FormatFlags, Printer};
+pub use json::Layout;
+use json::qos_and_id;
 
 /// A parsed format.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -245,14 +244,6 @@ fn number(rest: &mut std::str::Chars<'_>) -> Result<usize, String> {
         Ok(number) if number <= FORMAT_WIDTH_MAX => Ok(number),
         Err(_) if digits.is_empty() => Ok(0),
         _ => Err(format!("-F: a width is at most {FORMAT_WIDTH_MAX}, not {digits}")),
-    }
-}
-
-fn qos_and_id(publish: &Publish) -> (u8, u16) {
-    match publish.qos {
-        PublishQoS::AtMostOnce => (0, 0),
-        PublishQoS::AtLeastOnce(id) => (1, id.get()),
-        PublishQoS::ExactlyOnce(id) => (2, id.get()),
     }
 }
 

@@ -11,6 +11,8 @@ use anyhow::Context;
 use clap::ValueEnum;
 use serde::Serialize;
 
+use crate::exit::Outcome;
+
 /// Form of an answer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, ValueEnum)]
 pub enum Output {
@@ -51,4 +53,13 @@ pub fn json(value: &impl Serialize) -> anyhow::Result<String> {
     let mut text = serde_json::to_string(value).context("format as JSON")?;
     text.push('\n');
     Ok(text)
+}
+
+/// Prints `value` as JSON or `text` as it is, as `--output` asks.
+pub fn show(output: Output, value: &impl Serialize, text: String) -> Outcome {
+    match output {
+        Output::Json => print_json(value)?,
+        Output::Text => print(&text)?,
+    }
+    Ok(())
 }

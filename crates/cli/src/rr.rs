@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use crate::client::{self, Connection, Inbound, Progress, Window};
 use crate::exit::{Exit, Failure, Outcome};
-use crate::message_format::{FormatFlags, Printer};
+use crate::message_printer::{FormatFlags, Printer};
 use crate::mqtt_flags::{ConnectFlags, Target};
 use crate::mqtt_property::Command;
 use crate::publish::{Source, SourceFlags, publish_properties};

@@ -9,10 +9,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::anyhow;
 use clap::{Args, ValueEnum};
-use quorate_api::{ClusterState, GroupKind, GroupStatus, NodeState, NodeStatus, Readiness};
+use quorate_api::{ClusterState, Diagnosis, GroupKind, GroupStatus, NodeState, NodeStatus, Readiness};
 
 use crate::exit::Outcome;
-use crate::explain::findings;
 use crate::http::{self, Method};
 use crate::output::{self, Output};
 use crate::queues::age;
@@ -160,6 +159,17 @@ fn render(state: &ClusterState) -> String {
 /// What is wrong, one finding for each cause.
 fn trouble(state: &ClusterState) -> String {
     if state.findings.is_empty() { String::new() } else { format!("\n{}", findings(&state.findings)) }
+}
+
+/// One line for each finding; what follows from it and its hint below.
+pub fn findings(findings: &[Diagnosis]) -> String {
+    let mut text = String::new();
+    for Diagnosis { code, message, hint, consequences } in findings {
+        text.push_str(&format!("{code}: {message}\n"));
+        consequences.iter().for_each(|consequence| text.push_str(&format!("  so: {consequence}\n")));
+        text.push_str(&format!("  hint: {hint}\n"));
+    }
+    text
 }
 
 /// What matters most comes first: on a narrow terminal the last columns are left out.

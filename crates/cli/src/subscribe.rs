@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use crate::client::{self, Backoff, ClientError, Connection, Inbound, Progress, Random};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::limits::{RECONNECT_PAUSE_MIN, SUB_RECONNECT_PAUSE_MAX};
-use crate::message_format::{FormatFlags, Printer};
+use crate::message_printer::{FormatFlags, Printer};
 use crate::mqtt_flags::{ConnectFlags, Target};
 use crate::mqtt_property::Command;
 

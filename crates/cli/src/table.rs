@@ -226,6 +226,14 @@ fn whole(number: f64) -> u64 {
     number.round() as u64
 }
 
+/// The items separated by commas, or `none`.
+pub fn list<T: ToString>(all: &[T]) -> String {
+    if all.is_empty() {
+        return "none".to_owned();
+    }
+    all.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

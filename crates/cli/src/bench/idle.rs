@@ -9,9 +9,9 @@ use anyhow::Context;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::task::JoinSet;
 
+use super::measurement::{Bench, failed};
 use super::process::{self, Usage};
 use super::summary::{Idle, Summary};
-use super::{Bench, failed};
 use crate::client::{self, ClientError, Connection};
 use crate::exit::Outcome;
 

@@ -12,8 +12,8 @@ use quorate_codec::{Packet, PublishParts, PublishQoS, QoS, ReasonCode, TopicName
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::summary::{latency_histogram, record};
-use super::{Bench, Stage, failed};
+use super::histogram::{latency_histogram, record};
+use super::measurement::{Bench, Stage, failed};
 use crate::client::{self, ClientError, Connection, Window};
 use crate::exit::Outcome;
 

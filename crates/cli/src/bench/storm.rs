@@ -12,9 +12,10 @@ use quorate_codec::{Connect, ProtocolVersion};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
+use super::histogram::{latency_histogram, record};
 use super::idle::raise_descriptor_limit;
-use super::summary::{Latency, Storm, Summary, latency_histogram, record};
-use super::{Bench, failed};
+use super::measurement::{Bench, failed};
+use super::summary::{Latency, Storm, Summary};
 use crate::client::{self, Backoff, ClientError, Connection};
 use crate::exit::Outcome;
 use crate::limits::{RECONNECT_PAUSE_MAX, RECONNECT_PAUSE_MIN};

@@ -15,8 +15,9 @@ use quorate_codec::{
 };
 use tokio::time::{Instant, timeout};
 
-use super::summary::{Latency, Subscribed, Summary, latency_histogram, record};
-use super::{Bench, failed};
+use super::histogram::{latency_histogram, record};
+use super::measurement::{Bench, failed};
+use super::summary::{Latency, Subscribed, Summary};
 use crate::client::{self, ClientError, Connection, Inbound};
 use crate::exit::Outcome;
 

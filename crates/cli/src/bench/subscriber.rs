@@ -15,8 +15,8 @@ use quorate_codec::{
 };
 use tokio::sync::watch;
 
-use super::summary::{latency_histogram, record};
-use super::{Bench, Stage, failed};
+use super::histogram::{latency_histogram, record};
+use super::measurement::{Bench, Stage, failed};
 use crate::client::{self, ClientError, Connection, Inbound};
 use crate::exit::Outcome;
 

@@ -2,31 +2,17 @@
 //!
 //! Owns: the figures and their text form. Does not: measure.
 //! Invariants: a rate without a time span is 0, never infinite.
-//! Limits: latencies are kept to three digits, from 1 µs to 10 minutes; longer ones count as 10 minutes.
 
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
-use super::BenchArgs;
-use super::load::Plan;
+use super::flags::BenchArgs;
 use super::log_use::{LogCounters, LogUse};
+use super::plan::Plan;
 use super::process::Usage;
 use super::publisher::Published;
 use super::subscriber::Received;
 use crate::table::{Table, bytes, thousands};
-
-const LATENCY_NS_MIN: u64 = 1_000;
-const LATENCY_NS_MAX: u64 = 600_000_000_000;
-
-/// An empty histogram; all have the same bounds, so that they can be added.
-pub fn latency_histogram() -> Histogram<u64> {
-    Histogram::new_with_bounds(LATENCY_NS_MIN, LATENCY_NS_MAX, 3).expect("the bounds are constants that fit")
-}
-
-/// Records a latency, cut to the bounds.
-pub fn record(histogram: &mut Histogram<u64>, nanoseconds: u64) {
-    histogram.saturating_record(nanoseconds.clamp(LATENCY_NS_MIN, LATENCY_NS_MAX));
-}
 
 /// The result.
 #[derive(Clone, Debug, Serialize)]
@@ -389,6 +375,7 @@ fn per_second(rate: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::bench::histogram::{latency_histogram, record};
 
     #[test]
     fn percentiles_come_from_the_recorded_values() {

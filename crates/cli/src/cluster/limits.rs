@@ -9,11 +9,10 @@ use clap::Args;
 use quorate_api::SessionPage;
 use quorate_api::limits::SessionLimits;
 
-use super::show;
 use crate::exit::Outcome;
 use crate::http::{self, Method};
 use crate::operator::{self, LeaveArgs, Query};
-use crate::output::Output;
+use crate::output::{Output, show};
 use crate::table;
 
 /// Sessions asked for at once.

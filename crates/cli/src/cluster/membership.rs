@@ -13,13 +13,13 @@ use quorate_api::cluster::NodeState;
 use quorate_api::membership::{Member, Membership, MovingGroup, RemoveAnswer, RemoveRequest};
 use quorate_server::config::{self, Config};
 
-use super::{list, post, show};
+use super::request::post;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::http::{self, Method, percent_encoded};
 use crate::operator::{self, LeaveArgs};
-use crate::output::{self, Output};
+use crate::output::{self, Output, show};
 use crate::status;
-use crate::table::Table;
+use crate::table::{Table, list};
 
 /// How often the cluster is asked while a command waits.
 const LOOK_EVERY: Duration = Duration::from_millis(500);

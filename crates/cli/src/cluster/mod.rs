@@ -8,6 +8,7 @@
 mod limits;
 mod membership;
 mod progress;
+mod request;
 mod rolling;
 mod view;
 
@@ -18,13 +19,13 @@ use clap::{Args, Subcommand};
 use quorate_api::duty::{
     DrainAnswer, DrainRequest, DrainState, Duty, Handover, LevelState, TransferAnswer, TransferRequest,
 };
-use serde::Serialize;
 
 use crate::exit::{Exit, Failure, Outcome};
-use crate::http::{self, Method, percent_encoded};
+use crate::http::{self, Method};
 use crate::operator::{self, LeaveArgs};
-use crate::output::{self, Output};
-use crate::table::Table;
+use crate::output::{Output, show};
+use crate::table::{Table, list};
+use request::{drain_path, post, seconds, transfer_path};
 
 /// Flags of `quorate cluster`.
 #[derive(Args, Debug)]
@@ -182,43 +183,6 @@ async fn finalize(admin: &str, output: Output, dry_run: bool) -> Outcome {
         http::ask(Method::Post, admin, "/v1/cluster/finalize", None).await?
     };
     show(output, &level, level_text(&level))
-}
-
-/// POST of a request as JSON.
-async fn post<T: serde::de::DeserializeOwned>(
-    admin: &str,
-    path: &str,
-    request: &impl Serialize,
-) -> Outcome<T> {
-    let body = serde_json::to_string(request).map_err(anyhow::Error::from)?;
-    http::ask(Method::Post, admin, path, Some(&body)).await
-}
-
-fn seconds(time: Duration) -> u32 {
-    u32::try_from(time.as_secs()).unwrap_or(u32::MAX)
-}
-
-fn drain_path(node: &str) -> String {
-    format!("/v1/nodes/{}/drain", percent_encoded(node))
-}
-
-fn transfer_path(node: &str) -> String {
-    format!("/v1/nodes/{}/transfer", percent_encoded(node))
-}
-
-fn show(output: Output, value: &impl Serialize, text: String) -> Outcome {
-    match output {
-        Output::Json => output::print_json(value)?,
-        Output::Text => output::print(&text)?,
-    }
-    Ok(())
-}
-
-fn list<T: ToString>(all: &[T]) -> String {
-    if all.is_empty() {
-        return "none".to_owned();
-    }
-    all.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
 fn state_text(state: &DrainState) -> String {

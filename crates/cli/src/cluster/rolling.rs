@@ -18,8 +18,8 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use super::progress::Progress;
+use super::request::{drain_path, post, seconds, transfer_path};
 use super::view::{LAG_MAX, View};
-use super::{drain_path, post, seconds, transfer_path};
 use crate::exit::{Failure, Outcome};
 use crate::http::{self, Method};
 use crate::output::{self, Output};

@@ -13,6 +13,7 @@ mod cluster;
 mod configuration;
 mod data_directory;
 mod finding;
+mod host;
 mod peers;
 mod ports;
 mod process;
@@ -22,11 +23,8 @@ mod sync_latency;
 mod tests;
 mod token_file;
 
-use std::fs::File;
-use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use quorate_server::config::Config;
@@ -38,6 +36,7 @@ use crate::output::{self, Output};
 use crate::terminal::Tone;
 use cluster::{ClusterFacts, Other};
 use finding::{Finding, Severity};
+use host::{Host, ThisHost};
 use process::Processes;
 
 /// Flags of `quorate doctor`.
@@ -59,30 +58,6 @@ pub struct DoctorArgs {
     /// Form of the answer
     #[arg(long, value_enum, default_value_t)]
     output: Output,
-}
-
-/// What the doctor asks the operating system, so that a test can answer in its place.
-pub trait Host: Send + Sync {
-    /// Writes into a file, makes it durable, and says how long that took.
-    fn write_durably(&self, file: &File, bytes: &[u8], offset: u64) -> io::Result<Duration>;
-
-    /// Files that a process may have open.
-    fn files_max(&self, pid: u32) -> Option<u64>;
-}
-
-struct ThisHost;
-
-impl Host for ThisHost {
-    fn write_durably(&self, file: &File, bytes: &[u8], offset: u64) -> io::Result<Duration> {
-        let begun = Instant::now();
-        file.write_all_at(bytes, offset)?;
-        file.sync_data()?;
-        Ok(begun.elapsed())
-    }
-
-    fn files_max(&self, pid: u32) -> Option<u64> {
-        process::files_limit(pid)
-    }
 }
 
 /// What the doctor says.

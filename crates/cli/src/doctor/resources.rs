@@ -11,8 +11,8 @@ use std::time::Duration;
 use quorate_server::config::Config;
 use quorate_server::limits::{DEPARTURE_MAX, LISTEN_BACKLOG, STOP_TIMEOUT};
 
-use super::Host;
 use super::finding::{Finding, Severity};
+use super::host::Host;
 use super::process::{self, Process};
 use crate::table::bytes;
 

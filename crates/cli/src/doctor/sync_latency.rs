@@ -10,9 +10,9 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use super::Host;
 use super::data_directory::probe;
 use super::finding::{Finding, Severity};
+use super::host::Host;
 use crate::limits::{DOCTOR_SYNC_TIME_MAX, DOCTOR_SYNCS};
 
 /// Above this p50 the cluster works, but publishing with QoS 1 is slow.

@@ -5,11 +5,13 @@
 //! Limits: ports are looked for below the range of outgoing connections.
 
 use std::collections::BTreeSet;
-use std::fs;
+use std::fs::{self, File};
+use std::io;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
+use std::time::Duration;
 
 use quorate_api::{ClusterState, NodeState, NodeStatus};
 use quorate_server::config::PeerSettings;

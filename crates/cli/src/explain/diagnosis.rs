@@ -11,7 +11,7 @@ use crate::exit::{Exit, Failure, Outcome};
 use crate::http::{self, Method};
 use crate::operator::AdminArgs;
 use crate::output::{self, Output};
-use crate::status;
+use crate::status::{self, findings};
 use crate::table::{Table, thousands};
 
 /// Flags of `quorate explain node`.
@@ -96,17 +96,6 @@ pub async fn group(args: GroupArgs) -> Outcome {
 fn render_node(why: &Why) -> String {
     let ready = if why.ready { "ready" } else { "not ready" };
     format!("node {}: {ready}\n\n{}", why.node, findings(&why.findings))
-}
-
-/// One line for each finding; what follows from it and its hint below.
-pub fn findings(findings: &[Diagnosis]) -> String {
-    let mut text = String::new();
-    for Diagnosis { code, message, hint, consequences } in findings {
-        text.push_str(&format!("{code}: {message}\n"));
-        consequences.iter().for_each(|consequence| text.push_str(&format!("  so: {consequence}\n")));
-        text.push_str(&format!("  hint: {hint}\n"));
-    }
-    text
 }
 
 fn render_group(explanation: &GroupExplanation) -> String {

@@ -9,11 +9,12 @@ use quorate_api::{Diagnosis, RouteExplanation, SessionExplanation, SubscriptionS
 use quorate_codec::{Text, TopicFilter, TopicName};
 use serde::Serialize;
 
-use super::diagnosis::findings;
+use super::session;
 use crate::exit::{Failure, Outcome};
 use crate::http::{self, Method};
 use crate::operator::AdminArgs;
 use crate::output::{self, Output};
+use crate::status::findings;
 
 /// Flags of `quorate explain message`.
 #[derive(Args, Debug)]
@@ -48,7 +49,7 @@ pub async fn run(args: MessageArgs) -> Outcome {
     let route: RouteExplanation = http::ask(Method::Get, &args.asked.admin, &path, None).await?;
     let client = match &args.client {
         None => None,
-        Some(client_id) => Some(of_client(&super::ask(&args.asked.admin, client_id).await?, &topic)),
+        Some(client_id) => Some(of_client(&session::ask(&args.asked.admin, client_id).await?, &topic)),
     };
     let explanation = MessageExplanation { route, client };
     match args.asked.output {

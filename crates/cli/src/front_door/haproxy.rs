@@ -6,7 +6,7 @@
 
 use std::fmt::Write;
 
-use super::{Door, Pattern, seconds_up};
+use super::door::{Door, Pattern, seconds_up};
 
 /// Checks that have to fail, or to succeed, one after the other.
 const CHECKS: u32 = 2;

@@ -1,10 +1,11 @@
 //! `quorate config front-door`: the configuration of a load balancer in front of the cluster.
 //!
-//! Owns: the flags, what the two balancers share. Does not: start a balancer; `--watch` has one reload.
+//! Owns: the flags and their checks. Does not: start a balancer; `--watch` has one reload.
 //! Invariants: what a balancer cannot do is an error or stands in the file, never silence.
 //! Limits: FRONT_DOOR_NODES_MAX, CHECK_INTERVAL_MIN to CHECK_INTERVAL_MAX. See: docs/operations/front-door.md.
 
 mod backend;
+mod door;
 mod haproxy;
 mod nginx;
 mod watch;
@@ -17,7 +18,8 @@ use clap::{Args, ValueEnum};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::limits::{FRONT_DOOR_CHECK_INTERVAL_MAX, FRONT_DOOR_CHECK_INTERVAL_MIN};
 use crate::{duration, output, status};
-use backend::{Backend, Endpoint, Ports};
+use backend::Ports;
+use door::{Door, Pattern, Tls};
 use watch::Watch;
 
 /// Flags of `quorate config front-door`.
@@ -104,39 +106,6 @@ enum Balancer {
     Haproxy,
     /// nginx with the module stream
     Nginx,
-}
-
-/// Where TLS ends.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, ValueEnum)]
-enum Pattern {
-    /// At the node: the balancer passes bytes on, the node sees the client's certificate
-    #[default]
-    Passthrough,
-    /// At the balancer, which tells the node address and certificate of the client with the PROXY protocol
-    TlsAtBalancer,
-}
-
-/// TLS at the balancer.
-#[derive(Clone, Debug)]
-struct Tls {
-    cert: String,
-    key: String,
-    client_ca: Option<String>,
-}
-
-/// A front door.
-#[derive(Clone, Debug)]
-struct Door {
-    pattern: Pattern,
-    backends: Vec<Backend>,
-    listen: Endpoint,
-    check_interval: Duration,
-    /// How long a connection may be silent.
-    idle: Duration,
-    connections_max: u32,
-    tls: Option<Tls>,
-    send_proxy: bool,
-    keep_connections: bool,
 }
 
 /// Runs the command.
@@ -241,50 +210,6 @@ fn check_flags(args: &FrontDoorArgs) -> Result<(), (String, &'static str)> {
         return wrong("--upstream-file and --watch are for nginx", "haproxy checks the nodes itself");
     }
     Ok(())
-}
-
-impl Door {
-    /// The first lines: what made the file, how to check it, and the listener that the nodes need.
-    fn head(&self, balancer: &str, check: &str) -> String {
-        let port = self.backends.first().map_or(8883, |node| node.mqtt.port);
-        let proxied = self.pattern == Pattern::TlsAtBalancer || self.send_proxy;
-        let mut lines = vec![
-            format!("Front door of a Quorate cluster, made by: quorate config front-door {balancer}"),
-            format!("Check it with: {check}"),
-            "The nodes need a listener like this one:".to_owned(),
-            "  [[listener]]".to_owned(),
-        ];
-        match self.pattern {
-            Pattern::Passthrough => lines.extend([
-                "  kind = \"tls\"".to_owned(),
-                format!("  bind = \"0.0.0.0:{port}\""),
-                "  cert_file, key_file, and for certificates of clients client_ca_file and client_certificate".to_owned(),
-            ]),
-            Pattern::TlsAtBalancer => lines.extend([
-                "  kind = \"tcp\"".to_owned(),
-                format!("  bind = \"ADDRESS:{port}\"  # where only the balancer comes"),
-                "  insecure = true".to_owned(),
-            ]),
-        }
-        if proxied {
-            lines.extend([
-                "  proxy_protocol = true".to_owned(),
-                "  proxy_trusted = [\"ADDRESS OF THE BALANCER\"]".to_owned(),
-            ]);
-        }
-        if self.tls.as_ref().is_some_and(|tls| tls.client_ca.is_some()) {
-            lines.push("  principal = \"certificate\"".to_owned());
-        }
-        lines.push(
-            "and an admin listener that the balancer reaches. See docs/operations/front-door.md.".to_owned(),
-        );
-        lines.iter().map(|line| format!("# {line}\n")).collect()
-    }
-}
-
-/// Whole seconds, never fewer than it lasts.
-fn seconds_up(time: Duration) -> u64 {
-    time.as_secs() + u64::from(time.subsec_nanos() > 0)
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 //! Invariants: the file with the nodes is a file of its own when somebody is to rewrite it.
 
 use super::backend::Backend;
-use super::{Door, Pattern, seconds_up};
+use super::door::{Door, Pattern, seconds_up};
 
 /// The `stream` block, with the nodes in it or included from a file.
 pub fn text(door: &Door, upstream_file: Option<&str>) -> String {

@@ -15,7 +15,8 @@ use anyhow::Context;
 use tokio::time::{MissedTickBehavior, timeout};
 
 use super::backend::Backend;
-use super::{Door, nginx};
+use super::door::Door;
+use super::nginx;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::http;
 use crate::limits::FRONT_DOOR_RELOAD_WAIT_MAX;

@@ -6,10 +6,10 @@
 use std::fmt::Write;
 
 use jiff::ZonedDateTime;
-use quorate_codec::{Publish, PublishProperties, TopicName};
+use quorate_codec::{Publish, PublishProperties, PublishQoS, TopicName};
 use serde::de::IgnoredAny;
 
-use super::{local_time, qos_and_id};
+use super::local_time;
 use crate::limits::JSON_NESTING_MAX;
 
 /// White space of a document.
@@ -194,4 +194,13 @@ fn lay_out(json: &str, layout: Layout) -> String {
         }
     });
     out
+}
+
+/// The QoS and packet identifier as numbers; the identifier is 0 at QoS 0.
+pub fn qos_and_id(publish: &Publish) -> (u8, u16) {
+    match publish.qos {
+        PublishQoS::AtMostOnce => (0, 0),
+        PublishQoS::AtLeastOnce(id) => (1, id.get()),
+        PublishQoS::ExactlyOnce(id) => (2, id.get()),
+    }
 }

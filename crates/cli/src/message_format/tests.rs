@@ -1,7 +1,7 @@
 //! Formats against what mosquitto_sub prints for the same message.
 
 use bytes::Bytes;
-use quorate_codec::{PacketId, PublishProperties};
+use quorate_codec::{PacketId, PublishProperties, PublishQoS};
 
 use super::*;
 use crate::client;

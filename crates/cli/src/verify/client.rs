@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::message::{self, Message};
 use super::oracle::{ClientIndex, Expected};
-use super::{Phase, Run};
+use super::run::{Phase, Run};
 use crate::client::{self, Backoff, ClientError, Connection};
 use crate::limits::{RECONNECT_PAUSE_MAX, RECONNECT_PAUSE_MIN};
 

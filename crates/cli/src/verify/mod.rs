@@ -7,10 +7,12 @@
 //! Spec: D1, D2, D3, D4, D5, D6, D11, D12, D14 and D15 of the contract.
 
 mod client;
+mod flags;
 mod message;
 mod mix;
 mod oracle;
 mod publisher;
+mod run;
 mod subscriber;
 mod wills;
 
@@ -18,7 +20,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::anyhow;
-use clap::Args;
 use parking_lot::Mutex;
 use quorate_codec::ProtocolVersion;
 use serde::Serialize;
@@ -26,107 +27,14 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
-use crate::client::{ClientTls, TlsFlags, unique};
+use crate::client::unique;
 use crate::exit::{Exit, Failure, Outcome};
-use crate::mqtt_flags;
 use crate::output::{self, Output};
 use crate::table::{Table, thousands};
+pub use flags::VerifyArgs;
 use mix::Mix;
 use oracle::{ClientIndex, Oracle, Progress, Report};
-
-/// Flags of `quorate verify`.
-#[derive(Args, Debug, Clone)]
-pub struct VerifyArgs {
-    /// MQTT addresses of the nodes; clients spread over them and move on when one fails
-    #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',', default_value = "127.0.0.1:1883")]
-    brokers: Vec<String>,
-    #[command(flatten)]
-    tls: TlsFlags,
-    /// How long to publish
-    #[arg(long, value_parser = crate::duration::parse, default_value = "30s")]
-    duration: Duration,
-    /// Messages per second over all publishers; 0 for as many as the windows allow
-    #[arg(long, default_value_t = 1000)]
-    rate: u64,
-    /// Quality of service of publishes and subscriptions: 0, 1, 2, or mixed for clients of QoS 1 and 2 in turn
-    #[arg(long, value_parser = Mix::parse, default_value = "1")]
-    qos: Mix,
-    /// Number of publishers
-    #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=10_000))]
-    publishers: u32,
-    /// Number of subscribers; each gets every message
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=10_000))]
-    subscribers: u32,
-    /// Number of members of a share group that gets every message once; 0 for none
-    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u32).range(..=10_000))]
-    sharers: u32,
-    /// Number of clients that carry a will, whose connections are cut after the last publish; 0 for none
-    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u32).range(..=10_000))]
-    wills: u32,
-    /// Payload size in bytes, at least 32
-    #[arg(long, value_name = "BYTES", default_value_t = 128)]
-    payload: usize,
-    /// Most messages that one publisher has in flight; also the Receive Maximum of the subscribers
-    #[arg(long, default_value_t = 256, value_parser = clap::value_parser!(u16).range(1..))]
-    window: u16,
-    /// How long to wait for what is still under way after the last publish
-    #[arg(long, value_parser = crate::duration::parse, default_value = "60s")]
-    drain: Duration,
-    /// How long a broker may be silent before a client gives the connection up
-    #[arg(long, value_parser = crate::duration::parse, default_value = "2s")]
-    silence: Duration,
-    /// MQTT version: mqttv311 or mqttv5
-    #[arg(long, value_parser = mqtt_flags::version, default_value = "mqttv5")]
-    protocol_version: ProtocolVersion,
-    /// Name every lost connection on standard error
-    #[arg(long, short)]
-    verbose: bool,
-    /// Form of the report
-    #[arg(long, value_enum, default_value_t)]
-    output: Output,
-}
-
-/// How far the run has come. Clients watch it.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Phase {
-    /// Subscribers subscribe, publishers connect.
-    Preparing,
-    /// Publishers publish.
-    Publishing,
-    /// No new messages; acknowledgements and deliveries still come.
-    Draining,
-    /// Sessions are removed.
-    Cleaning,
-}
-
-/// What all clients of a run share.
-pub struct Run {
-    args: VerifyArgs,
-    tls: Option<ClientTls>,
-    id: u64,
-    started: Instant,
-    oracle: Mutex<Oracle>,
-    last_error: Mutex<Option<String>>,
-}
-
-impl Run {
-    /// Time since the start of the run.
-    fn now(&self) -> Duration {
-        self.started.elapsed()
-    }
-
-    /// Notes why a connection was lost or not made.
-    fn note(&self, name: &str, broker: &str, error: &crate::client::ClientError) {
-        let mut text = format!("{name} at {broker}: {error}");
-        if let Some(source) = std::error::Error::source(error) {
-            text.push_str(&format!(": {source}"));
-        }
-        if self.args.verbose {
-            eprintln!("{:>6.1} s  {text}", self.now().as_secs_f64());
-        }
-        *self.last_error.lock() = Some(text);
-    }
-}
+use run::{Phase, Run};
 
 /// The report with what was asked for.
 #[derive(Serialize)]

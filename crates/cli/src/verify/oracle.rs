@@ -7,6 +7,7 @@
 //! Limits: one bit per message and subscriber; examples up to REPORT_EXAMPLES_MAX.
 //! Spec: D1, D2, D3, D5, D6, D11, D12, D14 and D15 of the contract.
 
+mod record;
 mod sharing;
 mod wills;
 
@@ -17,6 +18,7 @@ use quorate_codec::QoS;
 use serde::Serialize;
 
 use crate::limits::REPORT_EXAMPLES_MAX;
+use record::{BitSet, Gap, Link, PublisherRecord};
 use sharing::ShareGroup;
 pub use wills::Fate;
 use wills::WillBook;
@@ -85,26 +87,6 @@ pub struct Oracle {
     examples: Vec<String>,
 }
 
-struct PublisherRecord {
-    qos: QoS,
-    /// Messages published; their sequences are 0 to this − 1.
-    published: u64,
-    acked: BitSet,
-    refused: u64,
-    /// Sends beyond the first, by sequence.
-    resends: BTreeMap<u64, u64>,
-    link: Link,
-    gap: Gap,
-}
-
-impl PublisherRecord {
-    fn new(qos: QoS) -> PublisherRecord {
-        let (acked, resends) = (BitSet::default(), BTreeMap::new());
-        let (link, gap) = (Link::default(), Gap::default());
-        PublisherRecord { qos, published: 0, acked, refused: 0, resends, link, gap }
-    }
-}
-
 struct SubscriberRecord {
     /// Granted.
     qos: QoS,
@@ -147,34 +129,6 @@ struct Received {
 struct Copies {
     plain: u64,
     redelivered: u64,
-}
-
-/// Connections of one client.
-#[derive(Default)]
-struct Link {
-    connects: u64,
-    sessions_lost: u64,
-}
-
-impl Link {
-    fn reconnects(&self) -> u64 {
-        self.connects.saturating_sub(1)
-    }
-}
-
-/// Longest time without progress while something was waiting for it.
-#[derive(Default)]
-struct Gap {
-    last: Duration,
-    longest: Duration,
-}
-
-impl Gap {
-    /// Progress at `now` on something that began to wait at `since`.
-    fn progress(&mut self, since: Duration, now: Duration) {
-        self.longest = self.longest.max(now.saturating_sub(self.last.max(since)));
-        self.last = now;
-    }
 }
 
 impl Oracle {
@@ -667,42 +621,6 @@ impl Report {
         .filter(|(count, _)| *count > 0)
         .map(|(count, promise)| format!("{count} {promise}"))
         .collect()
-    }
-}
-
-/// A growing set of small numbers, one bit each.
-#[derive(Default, Clone)]
-struct BitSet {
-    words: Vec<u64>,
-    count: u64,
-}
-
-impl BitSet {
-    /// Adds `number`; true when it was not there.
-    fn insert(&mut self, number: u64) -> bool {
-        let Ok(at) = usize::try_from(number / 64) else { return false };
-        if at >= self.words.len() {
-            self.words.resize(at + 1, 0);
-        }
-        let Some(word) = self.words.get_mut(at) else { return false };
-        let bit = 1_u64 << (number % 64);
-        let new = *word & bit == 0;
-        *word |= bit;
-        self.count += u64::from(new);
-        new
-    }
-
-    fn missing_words<'a>(&'a self, other: &'a BitSet) -> impl Iterator<Item = u64> + 'a {
-        self.words.iter().enumerate().map(|(at, word)| word & !other.words.get(at).copied().unwrap_or(0))
-    }
-
-    fn count_not_in(&self, other: &BitSet) -> u64 {
-        self.missing_words(other).map(|word| u64::from(word.count_ones())).sum()
-    }
-
-    fn first_not_in(&self, other: &BitSet) -> Option<u64> {
-        let (at, word) = (0_u64..).zip(self.missing_words(other)).find(|(_, word)| *word != 0)?;
-        Some(at * 64 + u64::from(word.trailing_zeros()))
     }
 }
 

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::client::{SessionClient, topic};
 use super::message::{self, Message};
 use super::oracle::ClientIndex;
-use super::{Phase, Run};
+use super::run::{Phase, Run};
 use crate::client::{self, ClientError, Connection, Window};
 
 /// A publisher that fell behind its rate catches up at most this much.

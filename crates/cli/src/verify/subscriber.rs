@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, watch};
 use super::client::{SessionClient, topic, will_topic};
 use super::message;
 use super::oracle::{ClientIndex, Delivery};
-use super::{Phase, Run};
+use super::run::{Phase, Run};
 use crate::client::{self, ClientError, Connection, Inbound};
 
 struct Subscriber {

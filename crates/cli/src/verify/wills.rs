@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::client::SessionClient;
 use super::oracle::{ClientIndex, Fate};
-use super::{Phase, Run};
+use super::run::{Phase, Run};
 use crate::client::{self, ClientError, Connection};
 
 /// Runs client `at` until its connection is cut; tells `ready` when it has connected for the first time.

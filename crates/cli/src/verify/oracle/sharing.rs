@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use quorate_codec::QoS;
 
-use super::{BitSet, Link, PublisherRecord};
+use super::record::{BitSet, Link, PublisherRecord};
 
 /// A share group with its members.
 pub(super) struct ShareGroup {

@@ -8,8 +8,8 @@ use clap::Args;
 use jiff::ZonedDateTime;
 use quorate_codec::{Publish, TopicName};
 
-use super::{Layout, MessageFormat, Shown};
 use crate::exit::{Failure, Outcome};
+use crate::message_format::{Layout, MessageFormat, Shown};
 use crate::output;
 
 /// Flags about output.

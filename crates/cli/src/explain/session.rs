@@ -1,16 +1,11 @@
-//! `quorate explain`: why things are as they are. Here: a session, and why its client gets nothing.
+//! `quorate explain session`: the state of a session, and why its client receives nothing.
 //!
 //! Owns: finding the node to ask, laying the answer out. Does not: judge; the server's findings are shown as they come.
 //! Invariants: shows the answer of one replica and says which; the leader's when it can be reached.
 //! Limits: EXPLAIN_HOPS_MAX requests.
 
-mod diagnosis;
-mod message;
-
-pub use diagnosis::findings;
-
 use anyhow::{Context, anyhow};
-use clap::{Args, Subcommand};
+use clap::Args;
 use quorate_api::{SessionExplanation, SessionNode, SessionState};
 
 use crate::exit::{Failure, Outcome};
@@ -19,45 +14,17 @@ use crate::limits::EXPLAIN_HOPS_MAX;
 use crate::output::{self, Output};
 use crate::table::{bytes, thousands};
 
-/// Flags of `quorate explain`.
+/// Flags of `quorate explain session`.
 #[derive(Args, Debug)]
-pub struct ExplainArgs {
-    #[command(subcommand)]
-    subject: Subject,
-}
-
-#[derive(Subcommand, Debug)]
-enum Subject {
-    /// One session: who holds it, what waits for it, what was dropped, and why nothing is delivered
-    Session(SessionArgs),
-    /// A node: what is wrong with it, and what to do
-    Node(diagnosis::NodeArgs),
-    /// A group: why a node leads it or does not, and who lags
-    Group(diagnosis::GroupArgs),
-    /// A message: who would receive it, and why a client would not
-    Message(message::MessageArgs),
-}
-
-#[derive(Args, Debug)]
-struct SessionArgs {
+pub struct SessionArgs {
     /// Client identifier
-    client_id: String,
+    pub client_id: String,
     /// Admin address of any node; the leader of the session's partition is asked in turn
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:9883")]
-    admin: String,
+    pub admin: String,
     /// Form of the answer
     #[arg(long, value_enum, default_value_t)]
-    output: Output,
-}
-
-/// Runs the command. A client identifier without a session is an answer, not a failure.
-pub async fn run(args: ExplainArgs) -> Outcome {
-    match args.subject {
-        Subject::Session(args) => show(&args.admin, &args.client_id, args.output).await,
-        Subject::Node(args) => diagnosis::node(args).await,
-        Subject::Group(args) => diagnosis::group(args).await,
-        Subject::Message(args) => message::run(args).await,
-    }
+    pub output: Output,
 }
 
 /// Shows what is known of a client identifier.
