@@ -27,16 +27,6 @@ pub const BACKUP_WAIT_MAX: Duration = Duration::from_secs(300);
 /// Rows asked for at once, when a list is longer: as many as the server gives.
 pub const ADMIN_PAGE_ROWS: usize = 1000;
 
-/// Longest wait for TCP connect, TLS handshake and CONNACK, each. A takeover may have to wait for a lease to end.
-pub const CONNECT_WAIT_MAX: Duration = Duration::from_secs(10);
-
-/// Outgoing bytes of a connection above which producers pause. Two socket buffers' worth: enough to keep
-/// the socket busy, small enough that send times in the payload stay honest.
-pub const OUTGOING_BYTES_HIGH: usize = 64 * 1024;
-
-/// Bytes read from a socket at once, and the unit in which the read buffer grows.
-pub const READ_BYTES: usize = 64 * 1024;
-
 /// Most nodes that `quorate dev` starts: each is a process with its own threads on this machine.
 pub const DEV_NODES_MAX: u16 = 9;
 
@@ -129,4 +119,3 @@ pub const TOP_EVENT_PAGES_MAX: usize = 4;
 pub const TOP_EVENTS_MAX: usize = 50;
 
 const _: () = assert!(RECONNECT_PAUSE_MIN.as_millis() < RECONNECT_PAUSE_MAX.as_millis());
-const _: () = assert!(OUTGOING_BYTES_HIGH <= 1024 * 1024, "send times in the payload would be stale");

@@ -8,7 +8,6 @@
 mod backup;
 mod bench;
 mod cert;
-mod client;
 mod cluster;
 mod command_words;
 mod config;
@@ -43,6 +42,7 @@ mod subscribe;
 mod subscriptions;
 mod table;
 mod terminal;
+mod tls_flags;
 mod top;
 mod trace;
 mod utc;

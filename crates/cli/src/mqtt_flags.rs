@@ -11,15 +11,15 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use clap::{ArgAction, Args};
+use quorate_client::{self as client, CONNECT_WAIT_MAX, ClientError, ClientTls, Connection, Proxy, Route};
 use quorate_codec::{
     Connect, Disconnect, ProtocolVersion, PublishProperties, QoS, ReasonCode, TopicName, Will,
 };
 
-use crate::client::{self, ClientError, ClientTls, Connection, Proxy, Route, TlsFlags};
 use crate::exit::{Exit, Failure, Outcome};
-use crate::limits::CONNECT_WAIT_MAX;
 use crate::mqtt_property::{Command, Property};
 use crate::mqtt_url::{self, BrokerUrl};
+use crate::tls_flags::TlsFlags;
 
 /// Flags about the connection.
 #[derive(Args, Debug, Clone)]
@@ -222,8 +222,11 @@ impl ConnectFlags {
         let version = self.version(version, !properties.is_empty());
         let url = self.url.as_deref().map(mqtt_url::broker).transpose().map_err(Failure::usage)?;
         let text = |text: &str| client::text(text).map_err(Failure::usage);
-        let mut connect = client::connect_packet(version, text(&self.client_id(name))?, self.keepalive);
-        connect.clean_start = !self.disable_clean_session;
+        let mut connect = Connect {
+            clean_start: !self.disable_clean_session,
+            keep_alive_s: self.keepalive,
+            ..Connect::new(version, text(&self.client_id(name))?)
+        };
         if version == ProtocolVersion::V5 {
             let kept = self.disable_clean_session.then_some(u32::MAX);
             connect.session_expiry_s = self.session_expiry_interval.or(kept);

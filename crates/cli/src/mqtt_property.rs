@@ -5,11 +5,11 @@
 //! Spec: MQTT 5, 2.2.2.2.
 
 use bytes::Bytes;
+use quorate_client as client;
 use quorate_codec::{
     Connect, Disconnect, PublishProperties, Subscribe, Text, Unsubscribe, UserProperties, Will,
 };
 
-use crate::client;
 use crate::command_words::SEPARATOR;
 
 /// Packet that a property belongs to.

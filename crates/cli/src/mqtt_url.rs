@@ -2,7 +2,7 @@
 //!
 //! Owns: taking them apart. Does not: connect, or decide what a missing part is.
 
-use crate::client::Proxy;
+use quorate_client::Proxy;
 
 /// The parts of `-L`.
 #[derive(Clone, PartialEq, Eq, Debug)]

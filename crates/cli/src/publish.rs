@@ -15,6 +15,7 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 use bytes::Bytes;
 use clap::Args;
+use quorate_client::{self as client, Connection, Window};
 use quorate_codec::{
     Ack, Disconnect, Packet, PacketId, ProtocolVersion, PublishProperties, PublishQoS, QoS, ReasonCode,
     TopicName,
@@ -22,7 +23,6 @@ use quorate_codec::{
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use crate::client::{self, Connection, Window};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::mqtt_flags::ConnectFlags;
 use crate::mqtt_property::{Command, Property};

@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use clap::Args;
+use quorate_client::{self as client, Connection, Inbound, Progress, Window};
 use quorate_codec::{
     Packet, PacketId, ProtocolVersion, Publish, PublishProperties, PublishQoS, QoS, ReasonCode,
     RetainHandling, Subscribe, SubscriptionOptions, TopicName,
 };
 use tokio::time::Instant;
 
-use crate::client::{self, Connection, Inbound, Progress, Window};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::message_printer::{FormatFlags, Printer};
 use crate::mqtt_flags::{ConnectFlags, Target};

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use clap::Args;
+use quorate_client::{self as client, Backoff, ClientError, Connection, Inbound, Progress, Random};
 use quorate_codec::{
     Packet, PacketId, ProtocolVersion, Publish, ReasonCode, RetainHandling, SubAck, Subscribe,
     SubscriptionOptions, TopicFilter, Unsubscribe,
@@ -17,7 +18,6 @@ use quorate_codec::{
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::Instant;
 
-use crate::client::{self, Backoff, ClientError, Connection, Inbound, Progress, Random};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::limits::{RECONNECT_PAUSE_MIN, SUB_RECONNECT_PAUSE_MAX};
 use crate::message_printer::{FormatFlags, Printer};

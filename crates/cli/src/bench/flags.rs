@@ -7,9 +7,9 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use quorate_codec::{ProtocolVersion, QoS};
 
-use crate::client::TlsFlags;
 use crate::mqtt_flags;
 use crate::output::Output;
+use crate::tls_flags::TlsFlags;
 
 /// Flags of `quorate bench`.
 #[derive(Args, Debug, Clone)]

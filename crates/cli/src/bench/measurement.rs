@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use quorate_client::{ClientError, ClientTls, unique};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
 use super::flags::BenchArgs;
-use crate::client::{ClientError, ClientTls, unique};
 use crate::exit::{Exit, Failure};
 
 /// What all clients of a measurement share.

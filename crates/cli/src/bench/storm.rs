@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
+use quorate_client::{self as client, Backoff, ClientError, Connection};
 use quorate_codec::{Connect, ProtocolVersion};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
@@ -16,7 +17,6 @@ use super::histogram::{latency_histogram, record};
 use super::idle::raise_descriptor_limit;
 use super::measurement::{Bench, failed};
 use super::summary::{Latency, Storm, Summary};
-use crate::client::{self, Backoff, ClientError, Connection};
 use crate::exit::Outcome;
 use crate::limits::{RECONNECT_PAUSE_MAX, RECONNECT_PAUSE_MIN};
 
@@ -89,7 +89,7 @@ fn connect_of(bench: &Bench, at: u32, clean: bool) -> Result<Connect, ClientErro
     let client_id = client::text(&format!("quorate-bench-{:x}-r{at}", bench.id))
         .map_err(|problem| ClientError::Encode { problem })?;
     let version = bench.args.protocol_version;
-    let mut connect = client::connect_packet(version, client_id, 0);
+    let mut connect = Connect::new(version, client_id);
     if bench.args.persistent && !clean {
         connect.clean_start = false;
         connect.session_expiry_s = (version == ProtocolVersion::V5).then_some(SESSION_EXPIRY_S);

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use bytes::Bytes;
+use quorate_client::{self as client, ClientError, Connection, Inbound};
 use quorate_codec::{
     Connect, Packet, PacketId, ProtocolVersion, QoS, ReasonCode, RetainHandling, Subscribe,
     SubscriptionOptions,
@@ -18,7 +19,6 @@ use tokio::time::{Instant, timeout};
 use super::histogram::{latency_histogram, record};
 use super::measurement::{Bench, failed};
 use super::summary::{Latency, Subscribed, Summary};
-use crate::client::{self, ClientError, Connection, Inbound};
 use crate::exit::Outcome;
 
 /// How long subscriptions may take until the measurement gives up.
@@ -96,7 +96,7 @@ async fn open(
     let client_id = client::text(&format!("quorate-bench-{:x}-{role}{time}", bench.id))
         .map_err(|problem| ClientError::Encode { problem })?;
     let version = bench.args.protocol_version;
-    let mut connect: Connect = client::connect_packet(version, client_id, 0);
+    let mut connect = Connect::new(version, client_id);
     connect.clean_start = !persistent;
     connect.session_expiry_s = (persistent && version == ProtocolVersion::V5).then_some(SESSION_EXPIRY_S);
     Connection::open(bench.broker(0), bench.tls.as_ref(), &connect).await

@@ -9,15 +9,15 @@ use std::sync::atomic::Ordering;
 
 use bytes::Buf;
 use hdrhistogram::Histogram;
+use quorate_client::{self as client, ClientError, Connection, Inbound};
 use quorate_codec::{
-    Packet, PacketId, ProtocolVersion, Publish, QoS, ReasonCode, RetainHandling, Subscribe,
+    Connect, Packet, PacketId, ProtocolVersion, Publish, QoS, ReasonCode, RetainHandling, Subscribe,
     SubscriptionOptions,
 };
 use tokio::sync::watch;
 
 use super::histogram::{latency_histogram, record};
 use super::measurement::{Bench, Stage, failed};
-use crate::client::{self, ClientError, Connection, Inbound};
 use crate::exit::Outcome;
 
 /// Which session a subscriber uses.
@@ -100,7 +100,7 @@ async fn open(bench: &Bench, at: usize, session: Session) -> Result<(Connection,
     let args = &bench.args;
     let client_id = client::text(&format!("quorate-bench-{:x}-s{at}", bench.id))
         .map_err(|problem| ClientError::Encode { problem })?;
-    let mut connect = client::connect_packet(args.protocol_version, client_id, 0);
+    let mut connect = Connect::new(args.protocol_version, client_id);
     connect.clean_start = session == Session::Transient;
     if args.protocol_version == ProtocolVersion::V5 {
         connect.session_expiry_s = Some(if session == Session::Transient { 0 } else { SESSION_EXPIRY_S });

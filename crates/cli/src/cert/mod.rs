@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::anyhow;
 use clap::{Args, Subcommand};
+use quorate_client::unique;
 
-use crate::client::unique;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::limits::{CERTIFICATE_ADDRESSES_MAX, CERTIFICATE_DAYS_MAX};
 use crate::output;

@@ -1,10 +1,10 @@
 //! Formats against what mosquitto_sub prints for the same message.
 
 use bytes::Bytes;
+use quorate_client as client;
 use quorate_codec::{PacketId, PublishProperties, PublishQoS};
 
 use super::*;
-use crate::client;
 
 /// 1 August 2026, 09:05:03.000120045, an hour and a half east of Greenwich.
 fn time() -> ZonedDateTime {

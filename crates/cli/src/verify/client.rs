@@ -5,19 +5,19 @@
 //! Invariants: an attempt whose outcome is unknown leaves both answers right for the next one.
 //! Limits: RECONNECT_PAUSE_MIN to RECONNECT_PAUSE_MAX; an attempt takes CONNECT_ATTEMPT_MAX at most.
 
+use std::num::NonZeroU16;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use quorate_client::{self as client, Backoff, ClientError, Connection};
 use quorate_codec::{ConnAck, Connect, ProtocolVersion, PublishProperties, QoS, ReasonCode, Will};
-use std::num::NonZeroU16;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::message::{self, Message};
 use super::oracle::{ClientIndex, Expected};
 use super::run::{Phase, Run};
-use crate::client::{self, Backoff, ClientError, Connection};
 use crate::limits::{RECONNECT_PAUSE_MAX, RECONNECT_PAUSE_MIN};
 
 /// Sessions outlive the run by at most this, when they cannot be removed.
@@ -181,8 +181,8 @@ impl SessionClient {
         // The client pings twice per interval and gives up half an interval after an unanswered ping, so a
         // broker is found silent after one interval at most. MQTT counts in whole seconds.
         let keep_alive_s = u16::try_from(args.silence.as_secs().max(1)).unwrap_or(u16::MAX);
-        let mut connect = client::connect_packet(args.protocol_version, client_id, keep_alive_s);
-        connect.clean_start = clean_start;
+        let mut connect =
+            Connect { clean_start, keep_alive_s, ..Connect::new(args.protocol_version, client_id) };
         if args.protocol_version == ProtocolVersion::V5 {
             connect.session_expiry_s = Some(session_expiry_s);
             connect.receive_max = NonZeroU16::new(args.window);

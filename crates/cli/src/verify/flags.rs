@@ -6,9 +6,9 @@ use clap::Args;
 use quorate_codec::ProtocolVersion;
 
 use super::mix::Mix;
-use crate::client::TlsFlags;
 use crate::mqtt_flags;
 use crate::output::Output;
+use crate::tls_flags::TlsFlags;
 
 /// Flags of `quorate verify`.
 #[derive(Args, Debug, Clone)]

@@ -21,13 +21,13 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use parking_lot::Mutex;
+use quorate_client::unique;
 use quorate_codec::ProtocolVersion;
 use serde::Serialize;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
-use crate::client::unique;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output::{self, Output};
 use crate::table::{Table, thousands};

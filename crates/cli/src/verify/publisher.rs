@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use quorate_client::{self as client, ClientError, Connection, Window};
 use quorate_codec::{Ack, Packet, PacketId, PublishQoS, QoS, TopicName};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -17,7 +18,6 @@ use super::client::{SessionClient, topic};
 use super::message::{self, Message};
 use super::oracle::ClientIndex;
 use super::run::{Phase, Run};
-use crate::client::{self, ClientError, Connection, Window};
 
 /// A publisher that fell behind its rate catches up at most this much.
 const CATCH_UP_MAX: Duration = Duration::from_millis(100);

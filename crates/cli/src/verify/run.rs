@@ -5,11 +5,11 @@
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use quorate_client::{ClientError, ClientTls};
 use tokio::time::Instant;
 
 use super::flags::VerifyArgs;
 use super::oracle::Oracle;
-use crate::client::ClientTls;
 
 /// How far the run has come. Clients watch it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -41,7 +41,7 @@ impl Run {
     }
 
     /// Notes why a connection was lost or not made.
-    pub fn note(&self, name: &str, broker: &str, error: &crate::client::ClientError) {
+    pub fn note(&self, name: &str, broker: &str, error: &ClientError) {
         let mut text = format!("{name} at {broker}: {error}");
         if let Some(source) = std::error::Error::source(error) {
             text.push_str(&format!(": {source}"));

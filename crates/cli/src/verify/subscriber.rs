@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_client::{self as client, ClientError, Connection, Inbound};
 use quorate_codec::{Packet, PacketId, Publish, QoS, RetainHandling, SubAck, Subscribe, SubscriptionOptions};
 use tokio::sync::{mpsc, watch};
 
@@ -13,7 +14,6 @@ use super::client::{SessionClient, topic, will_topic};
 use super::message;
 use super::oracle::{ClientIndex, Delivery};
 use super::run::{Phase, Run};
-use crate::client::{self, ClientError, Connection, Inbound};
 
 struct Subscriber {
     run: Arc<Run>,

@@ -6,13 +6,13 @@
 
 use std::sync::Arc;
 
+use quorate_client::{self as client, ClientError, Connection};
 use quorate_codec::{Packet, ReasonCode};
 use tokio::sync::{mpsc, watch};
 
 use super::client::SessionClient;
 use super::oracle::{ClientIndex, Fate};
 use super::run::{Phase, Run};
-use crate::client::{self, ClientError, Connection};
 
 /// Runs client `at` until its connection is cut; tells `ready` when it has connected for the first time.
 pub async fn run(run: Arc<Run>, at: usize, phases: watch::Receiver<Phase>, ready: mpsc::Sender<()>) {

@@ -1,12 +1,15 @@
 //! The connection against a broker that sends exactly what a test says.
 
+use std::error::Error as _;
+use std::sync::Arc;
+
 use bytes::Bytes;
 use quorate_codec::{ConnAckProperties, PublishQoS};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::client::{connect_packet, disconnect_packet, publish_packet, text, topic_name};
+use crate::packet::{disconnect_packet, publish_packet, text, topic_name};
 
 /// What the broker sends, in chunks, after it has read something.
 async fn broker(chunks: Vec<Vec<u8>>) -> String {
@@ -46,7 +49,7 @@ fn message(number: u8) -> Packet {
 }
 
 async fn open(chunks: Vec<Vec<u8>>) -> Result<Connection, ClientError> {
-    let connect = connect_packet(ProtocolVersion::V5, text("test").unwrap(), 0);
+    let connect = Connect::new(ProtocolVersion::V5, text("test").unwrap());
     Connection::open(&broker(chunks).await, None, &connect).await.map(|(connection, _)| connection)
 }
 
@@ -125,13 +128,13 @@ async fn a_broker_that_is_not_there_is_unreachable() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     drop(listener);
-    let connect = connect_packet(ProtocolVersion::V5, text("test").unwrap(), 0);
+    let connect = Connect::new(ProtocolVersion::V5, text("test").unwrap());
     assert!(Connection::open(&address, None, &connect).await.err().unwrap().is_unreachable());
 }
 
 #[tokio::test]
 async fn a_silent_broker_is_given_up_at_the_deadline() {
-    let connect = connect_packet(ProtocolVersion::V5, text("test").unwrap(), 0);
+    let connect = Connect::new(ProtocolVersion::V5, text("test").unwrap());
     let error = Connection::open_within(&broker(Vec::new()).await, None, &connect, Duration::from_millis(20))
         .await
         .err()
@@ -139,28 +142,25 @@ async fn a_silent_broker_is_given_up_at_the_deadline() {
     assert!(matches!(error, ClientError::Timeout { what: "CONNACK", .. }), "{error}");
 }
 
-/// A broker with TLS and this certificate that answers CONNECT and sends a message; the files of its authority are in a
-/// folder.
-async fn secure_broker(dir: &std::path::Path) -> String {
-    use crate::cert::authority::{Authority, Subject, Validity};
-    use rustls::pki_types::pem::PemObject;
-    use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-
-    let (authority, issued) = Authority::generate("Test CA", Validity::Days(1)).unwrap();
-    issued.write(dir, "ca").unwrap();
-    let subject = Subject::Node { name: "n1", addresses: &["127.0.0.1".to_owned()] };
-    let (certificate, key) = authority.issue(&subject, Validity::Days(1)).unwrap().write(dir, "n1").unwrap();
-    let provider = std::sync::Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+/// A TLS broker that answers CONNECT, sends a message and then echoes; returns its address and TLS that trusts it.
+async fn secure_broker() -> (String, ClientTls) {
+    let issued = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add(issued.cert.der().clone()).unwrap();
+    let trusting = rustls::ClientConfig::builder_with_provider(provider.clone())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_root_certificates(roots)
+        .with_no_client_auth();
+    let key = issued.signing_key.serialize_der().try_into().unwrap();
     let config = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_no_client_auth()
-        .with_single_cert(
-            vec![CertificateDer::from_pem_file(certificate).unwrap()],
-            PrivateKeyDer::from_pem_file(key).unwrap(),
-        )
+        .with_single_cert(vec![issued.cert.der().clone()], key)
         .unwrap();
-    let acceptor = tokio_rustls::TlsAcceptor::from(std::sync::Arc::new(config));
+    let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     tokio::spawn(async move {
@@ -179,27 +179,14 @@ async fn secure_broker(dir: &std::path::Path) -> String {
             }
         }
     });
-    address
-}
-
-/// TLS that trusts the authority in a folder.
-fn trusting(dir: &std::path::Path) -> ClientTls {
-    #[derive(clap::Parser)]
-    struct Line {
-        #[command(flatten)]
-        flags: crate::client::TlsFlags,
-    }
-    let line = ["test".into(), "--cafile".into(), dir.join("ca.pem").into_os_string()];
-    <Line as clap::Parser>::parse_from(line).flags.load().unwrap().unwrap()
+    (address, ClientTls::new(trusting))
 }
 
 #[tokio::test]
 async fn tls_carries_packets_both_ways_however_many() {
-    let dir = tempfile::tempdir().unwrap();
-    let address = secure_broker(dir.path()).await;
-    let connect = connect_packet(ProtocolVersion::V5, text("test").unwrap(), 0);
-    let (mut connection, _) =
-        Connection::open(&address, Some(&trusting(dir.path())), &connect).await.unwrap();
+    let (address, tls) = secure_broker().await;
+    let connect = Connect::new(ProtocolVersion::V5, text("test").unwrap());
+    let (mut connection, _) = Connection::open(&address, Some(&tls), &connect).await.unwrap();
     assert_eq!(packets(&mut connection, 1).await, [message(1)]);
     for _ in 0..100_000 {
         connection.queue(&message(7)).unwrap();
@@ -214,18 +201,17 @@ async fn tls_carries_packets_both_ways_however_many() {
 
 #[tokio::test]
 async fn brokers_that_cannot_prove_their_name_are_refused() {
-    let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let address = secure_broker(dir.path()).await;
-    let _another = secure_broker(other.path()).await;
-    let connect = connect_packet(ProtocolVersion::V5, text("test").unwrap(), 0);
+    let (address, tls) = secure_broker().await;
+    let (_, other) = secure_broker().await;
+    let connect = Connect::new(ProtocolVersion::V5, text("test").unwrap());
     let by_name = address.replace("127.0.0.1", "localhost");
     for (address, trusted, part) in
-        [(&address, &other, "invalid peer certificate"), (&by_name, &dir, "not valid for name")]
+        [(&address, &other, "invalid peer certificate"), (&by_name, &tls, "not valid for name")]
     {
-        let opened = Connection::open(address, Some(&trusting(trusted.path())), &connect).await;
+        let opened = Connection::open(address, Some(trusted), &connect).await;
         let error = opened.err().unwrap();
         assert!(!error.is_unreachable(), "it was reached");
-        let error = format!("{:#}", anyhow::Error::from(error));
+        let error = format!("{error}: {}", error.source().unwrap());
         assert!(error.starts_with("TLS handshake with ") && error.contains(part), "{error}");
     }
 }

@@ -19,11 +19,11 @@ use quorate_codec::{
 use thiserror::Error;
 use tokio::time::{Instant, Sleep};
 
-use super::keep_alive::{Due, KeepAlive};
-use super::route::Route;
-use super::stream::Stream;
-use super::tls::ClientTls;
+use crate::keep_alive::{Due, KeepAlive};
 use crate::limits::{CONNECT_WAIT_MAX, OUTGOING_BYTES_HIGH, READ_BYTES};
+use crate::route::Route;
+use crate::stream::Stream;
+use crate::tls::ClientTls;
 
 /// Size of the first read; doubles up to READ_BYTES while reads fill it, so that an idle connection stays small.
 const FIRST_READ_BYTES: usize = 1024;

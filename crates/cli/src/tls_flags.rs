@@ -1,4 +1,4 @@
-//! TLS of the clients: whom they trust, the certificate that they show, versions and ciphers.
+//! The TLS flags of the client commands: trust roots, client certificate, versions and ciphers.
 //!
 //! Owns: the flags and the files. Does not: trust a certificate that no authority vouches for; `--insecure` only leaves out
 //! whether its name is the broker's.
@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, anyhow};
 use clap::{Args, ValueEnum};
+use quorate_client::ClientTls;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::CryptoProvider;
@@ -21,9 +22,6 @@ use rustls::{
     CertificateError, CipherSuite, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
     SupportedProtocolVersion,
 };
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
 
 use crate::limits::{CAPATH_FILES_MAX, CERTIFICATE_FILE_BYTES_MAX};
 
@@ -67,10 +65,6 @@ enum OldestVersion {
     #[value(name = "tlsv1.2", alias = "tlsv1.1")]
     Tls12,
 }
-
-/// TLS 1.2 or 1.3 as a client, ready for use.
-#[derive(Clone)]
-pub struct ClientTls(TlsConnector);
 
 impl TlsFlags {
     /// Whether TLS is asked for.
@@ -121,7 +115,7 @@ impl TlsFlags {
             _ => builder.with_no_client_auth(),
         };
         config.alpn_protocols = self.tls_alpn.iter().map(|protocol| protocol.clone().into_bytes()).collect();
-        Ok(Some(ClientTls(Arc::new(config).into())))
+        Ok(Some(ClientTls::new(config)))
     }
 
     fn roots(&self) -> anyhow::Result<RootCertStore> {
@@ -221,22 +215,6 @@ impl ServerCertVerifier for AnyName {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.0.supported_verify_schemes()
-    }
-}
-
-impl ClientTls {
-    /// Shakes hands with the broker at `HOST:PORT`; its certificate must be for HOST.
-    pub async fn connect(&self, stream: TcpStream, address: &str) -> std::io::Result<TlsStream<TcpStream>> {
-        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        let host = host.trim_start_matches('[').trim_end_matches(']');
-        let name = ServerName::try_from(host.to_owned()).map_err(std::io::Error::other)?;
-        self.0.connect(name, stream).await
-    }
-}
-
-impl std::fmt::Debug for ClientTls {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("ClientTls")
     }
 }
 

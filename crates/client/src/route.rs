@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream, UnixStream, lookup_host};
 
-use super::stream::Stream;
+use crate::stream::Stream;
 
 /// Where a broker is, and how to get there.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -62,7 +62,7 @@ impl Route {
     }
 
     /// Makes the connection.
-    pub async fn open(&self) -> io::Result<Stream> {
+    pub(crate) async fn open(&self) -> io::Result<Stream> {
         let (address, from, proxy) = match self {
             Route::Unix(path) => return Ok(Stream::Unix(UnixStream::connect(path).await?)),
             Route::Tcp { address, from, proxy } => (address, from.as_deref(), proxy),
