@@ -42,7 +42,7 @@ pub enum EncodeError {
         what: &'static str,
     },
     /// A field has a value that it may not have.
-    #[error("{what} has a value that it may not have")]
+    #[error("{what} has an invalid value")]
     Value {
         /// The field.
         what: &'static str,

@@ -76,10 +76,10 @@ impl fmt::Display for PropertyRule {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(match self {
             Self::Unknown => "is unknown",
-            Self::Misplaced => "does not belong there",
+            Self::Misplaced => "is not allowed in this packet",
             Self::Sender => "may not come from this side",
-            Self::Twice => "is there twice",
-            Self::Value => "has a value that it may not have",
+            Self::Twice => "appears twice",
+            Self::Value => "has an invalid value",
         })
     }
 }

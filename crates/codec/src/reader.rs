@@ -294,7 +294,7 @@ impl PropertyReader<'_, '_> {
 }
 
 /// What a variable byte integer may not be.
-pub(crate) const VARINT_RULE: &str = "variable byte integer of more bytes than it needs [MQTT-1.5.5-1]";
+pub(crate) const VARINT_RULE: &str = "variable byte integer is longer than necessary [MQTT-1.5.5-1]";
 
 /// A variable byte integer of more than four bytes, or of more than it needs [MQTT-1.5.5-1].
 pub(crate) struct VarintError;

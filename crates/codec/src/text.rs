@@ -27,13 +27,13 @@ pub struct Text(Bytes);
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum TextError {
     /// Not well-formed UTF-8 [MQTT-1.5.4-1].
-    #[error("text is not well-formed UTF-8 from byte {at} on")]
+    #[error("text is not well-formed UTF-8 at byte {at}")]
     Utf8 {
         /// Number of well-formed bytes before.
         at: usize,
     },
     /// Holds the null character [MQTT-1.5.4-2].
-    #[error("text holds the null character")]
+    #[error("text contains the null character")]
     Null,
     /// Longer than its two bytes of length can say.
     #[error("text of {bytes} bytes is longer than {TEXT_BYTES_MAX}")]

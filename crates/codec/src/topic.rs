@@ -49,7 +49,7 @@ pub enum TopicError {
     #[error("wildcard that is not a whole level, or # before the last level")]
     WildcardPlace,
     /// A shared subscription whose name is empty or holds a wildcard [MQTT-4.8.2-1], [MQTT-4.8.2-2].
-    #[error("share name is empty or holds a wildcard")]
+    #[error("share name is empty or contains a wildcard")]
     ShareName,
     /// A shared subscription without a topic filter [MQTT-4.8.2-2].
     #[error("shared subscription without a topic filter")]

@@ -56,7 +56,7 @@ pub(crate) fn rule_of(reason: ReasonCode) -> Text {
         }
         ReasonCode::TOPIC_ALIAS_INVALID => "a topic alias that was not set, or is above Topic Alias Maximum",
         ReasonCode::PACKET_TOO_LARGE => "an answer is larger than the client's Maximum Packet Size",
-        ReasonCode::PROTOCOL_ERROR => "a packet that may not come now",
+        ReasonCode::PROTOCOL_ERROR => "a packet that is not allowed at this point",
         other => other.name(),
     })
 }

@@ -456,7 +456,7 @@ impl Connection {
                 Timer::Answer => self.end(cause, None),
                 Timer::Packet if self.reading != Reading::Open => self.restart_packet(now),
                 Timer::Packet => {
-                    let explanation = Explanation::text("packet not whole in time");
+                    let explanation = Explanation::text("packet not completed in time");
                     self.write_disconnect(ReasonCode::UNSPECIFIED_ERROR, explanation);
                     self.end(cause, None);
                 }

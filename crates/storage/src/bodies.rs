@@ -56,7 +56,7 @@ pub enum BodyError {
         what: &'static str,
     },
     /// A file is whole, and of a version that this program does not know: another program wrote it.
-    #[error("version {version} of {path} is not known")]
+    #[error("{path} has unknown version {version}")]
     Version {
         /// Which file.
         path: String,
@@ -790,8 +790,7 @@ fn read_table(
     if let Some(version) = other_version(&header) {
         return Err(BodyError::Version { path: path.to_string(), version });
     }
-    let count =
-        decode_header(&header, group, number, length).ok_or(corrupt("its header does not validate"))?;
+    let count = decode_header(&header, group, number, length).ok_or(corrupt("its header is invalid"))?;
     let table = read_up_to(file, BODY_HEADER_BYTES as u64, count * BODY_ROW_BYTES);
     let table = table.map_err(Inner::io("read", path))?;
     if u32_at(&header, 32) != Some(crc32c::crc32c(&table)) {

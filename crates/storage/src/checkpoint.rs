@@ -130,7 +130,7 @@ pub enum CheckpointError {
         group: Group,
     },
     /// A stored mark or pointer is of a version that this program does not know: another program wrote it.
-    #[error("version {version} of the checkpoint of group {group} is not known")]
+    #[error("the checkpoint of group {group} has unknown version {version}")]
     Version {
         /// Group.
         group: Group,

@@ -74,7 +74,7 @@ pub enum IdentityError {
         found: String,
     },
     /// An identity is to be made where there is one.
-    #[error("the data directory has an identity already")]
+    #[error("the data directory already has an identity")]
     Exists,
     /// A name is too long.
     #[error("a name of {bytes} bytes, more than {bytes_max}")]

@@ -124,7 +124,7 @@ impl Record {
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
     /// An earlier write or sync failed: the process must stop, the log must be opened anew.
-    #[error("the log failed earlier and takes nothing any more")]
+    #[error("the log failed earlier and accepts no more writes")]
     Poisoned,
     /// A write or a sync failed just now; the log is poisoned.
     #[error("{operation} {path}")]

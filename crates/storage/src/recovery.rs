@@ -73,10 +73,10 @@ impl OpenError {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Corruption {
     /// The header page does not validate.
-    #[error("its header does not validate")]
+    #[error("its header is invalid")]
     SegmentHeader,
     /// The header page is whole, and of a version that this program does not know: another program wrote it.
-    #[error("version {version} of a segment is not known")]
+    #[error("a segment has unknown version {version}")]
     Version {
         /// Its version.
         version: u8,
@@ -683,7 +683,7 @@ fn recovered(index: &GroupIndex) -> RecoveredGroup {
 
 /// A record was valid and, read again at once, is not any more.
 fn changed(segment: u32, path: &str) -> OpenError {
-    let source = io::Error::other(format!("segment {segment} does not read the same twice"));
+    let source = io::Error::other(format!("two reads of segment {segment} returned different bytes"));
     OpenError::Io { operation: "read", path: path.to_owned(), source }
 }
 

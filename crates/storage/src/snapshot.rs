@@ -61,7 +61,7 @@ pub enum ChunkError {
         version: u8,
     },
     /// It is not what was sent.
-    #[error("a snapshot chunk does not validate")]
+    #[error("a snapshot chunk is invalid")]
     Corrupt,
 }
 

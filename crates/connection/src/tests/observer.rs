@@ -102,7 +102,7 @@ fn packet_that_breaks_a_rule_is_recorded_with_the_rule() {
     for (bytes, packet, size, rule) in [
         (&b"\x30\xff\x7f"[..], PacketType::Publish, 16386, "packet of 16386 bytes, more than 1024"),
         (b"\x36\x02\0\0", PacketType::Publish, 4, "malformed PUBLISH: QoS 3 [MQTT-3.3.1-4]"),
-        (b"", PacketType::Connect, 0, "a packet that may not come now"),
+        (b"", PacketType::Connect, 0, "a packet that is not allowed at this point"),
     ] {
         let mut pair = Pair::open(config.clone(), connect(V5));
         pair.connection.observe(Some(0));

@@ -117,7 +117,7 @@ impl Node {
             Some(Reply::Rejected(reason)) => {
                 Err(format!("refused with reason code 0x{:02X}", reason.value()))
             }
-            Some(_) => Err("the group gave an answer that does not fit".to_owned()),
+            Some(_) => Err("the group gave an unexpected answer".to_owned()),
         };
         self.actions.push_back(Action::Operated { number, outcome });
     }

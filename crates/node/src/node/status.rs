@@ -172,13 +172,13 @@ impl Node {
                 if self.leaving {
                     "the node is about to stop".to_owned()
                 } else {
-                    "an operator takes this node out of service: `quorate cluster undrain` puts it back"
+                    "an operator has taken this node out of service: `quorate cluster undrain` puts it back"
                         .to_owned()
                 }
             }),
             clause("control", self.is_known_to_control() && !has_left, "known to control", || {
                 if has_left {
-                    return "this node was removed from the cluster; it ends by itself, or can be stopped"
+                    return "this node was removed from the cluster; it exits by itself, or can be stopped"
                         .to_owned();
                 }
                 "the state of the control group has not come here yet, or does not have this node".to_owned()
