@@ -11,7 +11,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
-use crate::ci::{cargo, target_folder};
+use crate::cargo::{cargo, target_folder};
 use crate::programs::{find, holds, need, note, succeed};
 
 /// Tests and journeys, from the root of the repository.

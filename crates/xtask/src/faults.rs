@@ -10,7 +10,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::ci::{cargo, target_folder};
+use crate::cargo::{cargo, target_folder};
 use crate::programs::{holds, note, succeed};
 
 /// The wheel that holds the program `nats-server`.

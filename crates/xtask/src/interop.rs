@@ -14,7 +14,7 @@ use std::process::Command;
 use anyhow::{Context, Result, bail};
 use serde_json::json;
 
-use crate::ci::{cargo, target_folder};
+use crate::cargo::{cargo, target_folder};
 use crate::programs::{holds, need, note, succeed};
 
 /// Packages of the virtual environment for the clients in Python.

@@ -8,6 +8,7 @@
 // A task runner talks to a person on standard output.
 #![allow(clippy::print_stdout)]
 
+mod cargo;
 mod ci;
 mod dashboard;
 mod deploy;
@@ -15,9 +16,11 @@ mod faults;
 mod fuzz;
 mod interop;
 mod package;
+mod process;
 mod programs;
 mod telemetry;
 mod tidy;
+mod tree;
 
 use std::path::PathBuf;
 use std::process::ExitCode;

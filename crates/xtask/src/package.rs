@@ -12,8 +12,9 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::ci::{cargo, cargo_metadata, target_folder};
-use crate::deploy::{output, read, write};
+use crate::cargo::{cargo, cargo_metadata, target_folder};
+use crate::process::{has, output};
+use crate::tree::{read, write};
 
 /// Who is named in the package.
 const MAINTAINER: &str = "The Quorate authors <quorate@example.net>";
@@ -72,7 +73,7 @@ fn fill(root: &Path, binary: &Path, tree: &Path) -> Result<()> {
     let deploy = root.join("deploy");
     let program = tree.join("usr/bin/quorate");
     install(binary, &program, 0o755)?;
-    if crate::deploy::has("strip") {
+    if has("strip") {
         output(Command::new("strip").arg("--strip-debug").arg(&program))?;
     }
     for (from, to) in [

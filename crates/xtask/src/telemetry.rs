@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail};
 
-use crate::ci::{cargo, target_folder};
+use crate::cargo::{cargo, target_folder};
 use crate::tidy::telemetry::RULE_TESTS;
 
 /// Parts that need a cluster, Prometheus and Alertmanager.

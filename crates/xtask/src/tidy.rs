@@ -8,50 +8,22 @@
 
 mod dependencies;
 mod documents;
+mod finding;
 mod source;
 mod source_rules;
 pub mod telemetry;
 #[cfg(test)]
 mod tests;
 
-use std::fmt;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
-use crate::ci::cargo_metadata;
-
-/// Folders that hold nothing of ours.
-const FOLDERS_SKIPPED: [&str; 4] = ["target", ".git", "quorate-data", "quorate-dev"];
-
-/// One broken rule.
-#[derive(Debug, PartialEq, Eq)]
-pub struct Finding {
-    /// File, relative to the root.
-    pub path: String,
-    /// Line from 1; 0 when the whole file is meant.
-    pub line: usize,
-    /// Short name of the rule.
-    pub rule: &'static str,
-    /// What was found and what to do instead.
-    pub message: String,
-}
-
-impl fmt::Display for Finding {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}: [{}] {}", self.path, self.line, self.rule, self.message)
-    }
-}
-
-/// A text file of the repository.
-pub struct TextFile {
-    /// Path relative to the root, with `/`.
-    pub path: String,
-    /// Its content.
-    pub text: String,
-}
+use self::finding::Finding;
+use crate::cargo::cargo_metadata;
+use crate::tree::{TextFile, text_files};
 
 /// Checks the tree and prints every finding; an error when there is one.
 pub fn run(root: &Path) -> Result<()> {
@@ -221,31 +193,4 @@ fn crate_folders(root: &Path) -> Result<Vec<String>> {
     }
     names.sort();
     Ok(names)
-}
-
-/// Every file with this extension below `root`, sorted by path.
-fn text_files(root: &Path, extension: &str) -> Result<Vec<TextFile>> {
-    let mut files = Vec::new();
-    let mut folders = vec![root.to_path_buf()];
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(&folder).with_context(|| format!("list {}", folder.display()))? {
-            let path = entry.with_context(|| format!("list {}", folder.display()))?.path();
-            let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-            if path.is_dir() {
-                if !FOLDERS_SKIPPED.contains(&name.as_str()) {
-                    folders.push(path);
-                }
-            } else if path.extension().is_some_and(|found| found == extension) {
-                let text = fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))?;
-                files.push(TextFile { path: relative(root, &path), text });
-            }
-        }
-    }
-    files.sort_by(|a, b| a.path.cmp(&b.path));
-    Ok(files)
-}
-
-fn relative(root: &Path, path: &Path) -> String {
-    let inside: PathBuf = path.strip_prefix(root).unwrap_or(path).to_path_buf();
-    inside.to_string_lossy().replace('\\', "/")
 }

@@ -9,7 +9,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::{Bench, Checked, Running, has, missing, output, write};
+use super::bench::{Bench, Checked, missing};
+use crate::process::{Running, has, output};
+use crate::tree::write;
 
 /// Name of the image, known to this check only.
 const IMAGE: &str = "quorate-check";
@@ -92,7 +94,7 @@ fn serve(root: &str) -> Result<Checked> {
     let begun = Instant::now();
     while !inside(&["status", "--check", "ready"]).status()?.success() {
         ensure!(begun.elapsed() < ALIVE_WAIT_MAX, "the node in the container does not become ready");
-        super::pause();
+        crate::process::pause();
     }
     ensure!(inside(&["status", "--check", "alive"]).status()?.success(), "its health check fails");
     ensure!(
@@ -138,7 +140,7 @@ mod tests {
     #[test]
     fn file_has_known_instructions_and_ends_without_root_or_shell() {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy/container");
-        let text = super::super::read(&folder.join("Containerfile")).unwrap();
+        let text = crate::tree::read(&folder.join("Containerfile")).unwrap();
         let found = instructions(&text);
         let known = [
             "ARG",
@@ -168,6 +170,6 @@ mod tests {
             let words: Vec<String> = serde_json::from_str(list).unwrap();
             assert!(!words.is_empty(), "without a shell it is a list: {list}");
         }
-        assert!(super::super::read(&folder.join("quorate.toml")).unwrap().contains("/var/lib/quorate/data"));
+        assert!(crate::tree::read(&folder.join("quorate.toml")).unwrap().contains("/var/lib/quorate/data"));
     }
 }

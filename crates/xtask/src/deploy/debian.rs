@@ -7,8 +7,10 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 
-use super::{Bench, Checked, has, missing, output, read};
+use super::bench::{Bench, Checked, missing};
 use crate::package;
+use crate::process::{has, output};
+use crate::tree::read;
 
 /// Files that must be in the package.
 const FILES: [&str; 8] = [

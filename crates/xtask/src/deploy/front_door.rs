@@ -7,8 +7,10 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use super::{Bench, Checked, has, missing, output, write};
-use crate::ci::cargo;
+use super::bench::{Bench, Checked, missing};
+use crate::cargo::cargo;
+use crate::process::{has, output};
+use crate::tree::write;
 
 const NODES: &str = "n1=127.0.0.1:1,n2=[::1]:2@3,n3=localhost:4@[::1]:5";
 
@@ -80,7 +82,7 @@ fn certificates(bench: &Bench, folder: &Path) -> Result<String> {
         output(Command::new(&bench.binary).arg("cert").args(arguments).arg("--dir").arg(folder))?;
     }
     let both = folder.join("both.pem");
-    let read = |name: &str| super::read(&folder.join(name));
+    let read = |name: &str| crate::tree::read(&folder.join(name));
     write(&both, &(read("front.pem")? + &read("front.key")?))?;
     Ok(both.display().to_string())
 }

@@ -9,7 +9,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::{Bench, Checked, Running, has, missing, node_command, output, write};
+use super::bench::{Bench, Checked, missing, node_command};
+use crate::process::{Running, has, output};
+use crate::tree::write;
 
 /// The address in the files, which is one for documentation.
 const SHARED: &str = "192.0.2.10";
@@ -187,7 +189,7 @@ fn wait_for<T>(what: &str, mut condition: impl FnMut() -> Result<Option<T>>) -> 
         if let Some(value) = condition()? {
             return Ok(value);
         }
-        super::pause();
+        crate::process::pause();
     }
     bail!("waited {MOVE_WAIT_MAX:?} for {what}")
 }

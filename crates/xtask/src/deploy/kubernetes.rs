@@ -12,7 +12,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::{Bench, Checked, Running, has, output, read, write};
+use super::bench::{Bench, Checked};
+use crate::process::{Running, has, output};
+use crate::tree::{read, write};
 
 /// It has the schemas of the versions below, and what reads YAML.
 const PYTHON_PACKAGE: &str = "kubernetes-validate==1.37.0";
@@ -256,13 +258,13 @@ impl<'a> Pods<'a> {
         let begun = Instant::now();
         let mut before = String::new();
         while begun.elapsed() < READY_WAIT_MAX {
-            let answer = super::get(*admin, "/readyz");
+            let answer = crate::process::get(*admin, "/readyz");
             match answer {
                 Ok((200, _)) => return Ok(()),
                 Ok((_, body)) => before = body,
                 Err(error) => before = format!("{error:#}"),
             }
-            super::pause();
+            crate::process::pause();
         }
         bail!("{} does not become ready: {before}", self.name(number)?)
     }

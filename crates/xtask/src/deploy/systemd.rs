@@ -11,7 +11,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::{Bench, Checked, Running, has, missing, node_command, output, read, write};
+use super::bench::{Bench, Checked, missing, node_command};
+use crate::process::{Running, has, output};
+use crate::tree::{read, write};
 
 /// Worst score of `systemd-analyze security` for the node, in tenths: lower is better.
 const SCORE_MAX: &str = "12";

@@ -8,7 +8,7 @@
 use anyhow::{Context, Result};
 use serde_json::Value;
 
-use super::Finding;
+use super::finding::Finding;
 
 /// Each package of the workspace with the packages of the workspace it may use, in any kind of dependency.
 const EDGES_ALLOWED: [(&str, &[&str]); 12] = [

@@ -4,9 +4,10 @@
 //! Does not: fetch anything; links to other sites are not followed.
 //! Invariants: code blocks are not searched for links.
 
+use super::finding::Finding;
 use super::source::{Source, is_word};
 use super::source_rules::{machine_folders, names_machine_path};
-use super::{Finding, TextFile};
+use crate::tree::TextFile;
 
 /// Findings in documents, and in comments that name documents. `exists` takes a path relative to the root.
 pub fn check(markdown: &[TextFile], sources: &[Source], exists: &dyn Fn(&str) -> bool) -> Vec<Finding> {

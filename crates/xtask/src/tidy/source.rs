@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use super::TextFile;
+use crate::tree::TextFile;
 
 /// One line of a source file.
 #[derive(Debug, Default)]

@@ -6,8 +6,8 @@
 //! Invariants: patterns are searched in code without comments and strings, so that prose may name what is banned.
 //! Limits: FILE_LINES_MAX. See: STYLE.md.
 
-use super::Finding;
 use super::dependencies::PURE;
+use super::finding::Finding;
 use super::source::{Line, Source, is_word};
 
 /// Longest file, counted without test code: beyond it there are two nouns in one file.

@@ -6,8 +6,9 @@
 
 use std::collections::BTreeSet;
 
+use super::finding::Finding;
 use super::source::is_word;
-use super::{Finding, TextFile};
+use crate::tree::TextFile;
 
 /// Rules.
 pub const RULES: &str = "deploy/prometheus/quorate.rules.yml";
