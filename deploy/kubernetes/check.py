@@ -1,8 +1,8 @@
-"""Checks of what is rendered for Kubernetes: schemas of the API, the values of the chart, what stands in a ConfigMap.
+"""Validates the rendered Kubernetes manifests and the chart values, and extracts the ConfigMap.
 
-Owns: nothing but the answer. Does not: speak to a cluster. Needs kubernetes-validate, which brings the schemas.
+Does not contact a cluster. Needs kubernetes-validate, which brings the schemas.
 
-  check.py manifests FILE VERSION...   every object, strictly: a field that there is not is an error
+  check.py manifests FILE VERSION...   every object, strictly: an unknown field is an error
   check.py values SCHEMA FILE...       values against the chart's schema; the chart's own are first and complete
   check.py configs FILE FOLDER         writes the files of the ConfigMap into FOLDER and prints their names
 """

@@ -1,7 +1,7 @@
 # A cluster of three nodes: the chart deploy/helm/quorate with its default values, in the namespace quorate.
 # Made by: cargo xtask deploy-check --write kubernetes. See docs/operations/deploy.md.
 ---
-# One file for each pod, which takes the one of its name.
+# One file per pod, named after the pod.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -127,7 +127,7 @@ spec:
       app.kubernetes.io/name: quorate
       app.kubernetes.io/instance: quorate
 ---
-# Who may reach which port. Probes come from the machine of the pod and are not asked.
+# Access to each port. Probes come from the pod's host and are always allowed.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -171,7 +171,7 @@ metadata:
 spec:
   serviceName: quorate-peers
   replicas: 3
-  # All at once: at the very first start each waits for all. Updates go one by one all the same.
+  # Pods start in parallel because the founders wait for each other. Updates still roll one pod at a time.
   podManagementPolicy: Parallel
   updateStrategy:
     type: RollingUpdate
@@ -190,7 +190,7 @@ spec:
         app.kubernetes.io/instance: quorate
         app.kubernetes.io/version: "0.3.0"
       annotations:
-        # Another configuration is another pod: it is read at the start only. More replicas change nothing for the others.
+        # A configuration change restarts the pods. Adding replicas does not.
         quorate/config: 80e620c599b2c0cd0cc29d4624f9cd00af57397004f5c1d154dccd189085d6f2
     spec:
       automountServiceAccountToken: false
@@ -224,7 +224,7 @@ spec:
         - name: quorate
           image: "quorate:0.3.0"
           imagePullPolicy: IfNotPresent
-          # The same at the first start and at every other: the disk says which it is.
+          # Every start uses the same command: an empty disk means a first start.
           args: [serve, --config, /etc/quorate/config/$(POD_NAME).toml]
           env:
             - name: POD_NAME
@@ -241,7 +241,7 @@ spec:
               containerPort: 9883
             - name: peer
               containerPort: 11883
-          # Founding and joining take as long as they take.
+          # Founding or joining a cluster can take a long time.
           startupProbe:
             httpGet:
               path: /livez
@@ -314,7 +314,7 @@ spec:
           requests:
             storage: 20Gi
 ---
-# Stable names of the nodes, for each other. They find each other before they are ready.
+# Stable names for peer links. Nodes must find each other before they are ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -335,7 +335,7 @@ spec:
       port: 11883
       targetPort: peer
 ---
-# For clients: nodes that are ready, no others.
+# The service for clients. It routes only to ready nodes.
 apiVersion: v1
 kind: Service
 metadata:

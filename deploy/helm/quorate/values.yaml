@@ -1,4 +1,4 @@
-# Values of the chart. values.schema.json says what each may be; docs/operations/deploy.md says how it all works together.
+# Chart values. values.schema.json defines the allowed values; docs/operations/deploy.md explains the deployment.
 
 image:
   # Built from deploy/container/Containerfile.
@@ -7,14 +7,14 @@ image:
   tag: ""
   pullPolicy: IfNotPresent
 
-# Pods, and so nodes: quorate-0, quorate-1, … Three survive the loss of one. A node above `founders` joins when it starts.
-# Fewer than before takes nodes away for good: replace-node.md says what has to be done first.
+# Number of nodes: quorate-0, quorate-1, … Three survive the loss of one. Nodes beyond `founders` join when they start.
+# Lowering the number removes nodes permanently: read docs/operations/replace-node.md first.
 replicas: 3
 
 cluster:
   # Name of the cluster. Fixed at the first start.
   name: quorate
-  # The first so many pods found the cluster, and all of them have to be there at the very first start. Never change it.
+  # Number of pods that found the cluster. All of them must be running at the first start. Never change it.
   founders: 3
   # Number of partitions. Fixed at the first start.
   partitions: 16
@@ -28,26 +28,26 @@ listeners:
   tls:
     # A Secret with tls.crt and tls.key; no TLS listener when empty.
     secretName: ""
-    # A Secret with ca.pem: clients must show a certificate of these authorities, and its name is their principal.
+    # A Secret with ca.pem. Clients must present a certificate from one of these CAs; its name becomes their principal.
     clientCaSecretName: ""
     port: 8883
   plain:
-    # MQTT without TLS, inside a network that is trusted.
+    # MQTT without TLS, for trusted networks.
     enabled: true
     port: 1883
-  # Networks of a balancer that begins every connection with a header of the PROXY protocol. For all listeners: who sends
-  # none is closed.
+  # Networks of a load balancer that sends the PROXY protocol header. Applies to all listeners: a connection without
+  # the header is closed.
   proxyTrusted: []
 
 service:
-  # How clients come: ClusterIP, NodePort or LoadBalancer. It sends them to ready nodes only.
+  # Service type for clients: ClusterIP, NodePort or LoadBalancer. It routes only to ready nodes.
   type: ClusterIP
   annotations: {}
 
-# The admin listener has no TLS. Probes need it; all but those need the token, and the network policy keeps others out.
+# The admin listener has no TLS. All requests except probes need the token, and the network policy restricts access.
 admin:
   port: 9883
-  # A Secret with the key `token`, of at least 16 characters. Empty: whoever reaches the listener may do everything.
+  # A Secret with the key `token`, at least 16 characters long. If empty, anyone who reaches the listener has full access.
   tokenSecretName: quorate-admin-token
 
 peer:
@@ -55,10 +55,10 @@ peer:
 
 storage:
   size: 20Gi
-  # The cluster's default class when empty. Its disks must keep what was synced.
+  # The cluster's default class when empty. Its disks must honour fsync.
   className: ""
 
-# More of the configuration, as TOML, for every node: for instance [limits].
+# Extra TOML configuration for every node, such as [limits].
 extraConfig: ""
 
 resources:
@@ -72,10 +72,10 @@ podDisruptionBudget:
   # One node at a time, so that every group keeps its quorum.
   maxUnavailable: 1
 
-# Pods on different machines: a rule, or a wish when there are too few of them.
+# Keeps pods on different machines. Make it a preference if there are too few machines.
 antiAffinity: required
 
-# Pods spread over zones as far as there are zones.
+# Spreads pods over zones where possible.
 topologySpread:
   zoneKey: topology.kubernetes.io/zone
   maxSkew: 1
@@ -84,13 +84,13 @@ networkPolicy:
   # Only nodes reach the peer port, only the same namespace the admin port. Probes come from the machine and always pass.
   enabled: true
 
-# After this long with SIGTERM a node is killed. Longer than the stop of a node and what comes before it.
+# Time until a stopping node is killed. It must exceed the delay before SIGTERM plus the node's shutdown.
 terminationGracePeriodSeconds: 90
 
-# Before SIGTERM: until then balancers have stopped sending new clients.
+# Delay before SIGTERM, so that load balancers stop sending new clients first.
 preStopSleepSeconds: 5
 
-# A node that founds or joins a cluster answers no probe before it is done.
+# A node answers no probe until it has founded or joined its cluster.
 startupSecondsMax: 1800
 
 nodeSelector: {}

@@ -1,7 +1,7 @@
-// Render prints what a chart comes to, as the package manager for Kubernetes would: for tests where it is not installed.
+// Render prints a chart's manifests as Helm would, for tests on machines without Helm.
 //
-// It knows what the chart beside it uses: values with overrides, the objects Values, Chart and Release, the
-// functions include, tpl, toYaml, toJson, required and fail, and those of sprig. It knows no subcharts, hooks,
+// It supports the features that our chart uses: values with overrides, the objects Values, Chart and Release, the
+// functions include, tpl, toYaml, toJson, required and fail, and those of sprig. It has no subcharts, hooks,
 // capabilities or lookups. It needs Debian's golang-go, golang-github-masterminds-sprig-dev and
 // golang-gopkg-yaml.v3-dev, and is built without modules: GO111MODULE=off GOPATH=/usr/share/gocode.
 //
@@ -22,7 +22,7 @@ import (
 	"gopkg.in/yaml.v3"
 )
 
-// Levels of include: a template that includes itself must not run for ever.
+// Maximum include depth, which stops a template that includes itself.
 const includeDepthMax = 100
 
 type values = map[string]interface{}
@@ -72,7 +72,7 @@ func run(chart, release, namespace string, overrides []string) error {
 		if err := templates.ExecuteTemplate(&out, name, root); err != nil {
 			return err
 		}
-		// A missing value would print so; the package manager takes it for nothing, and so hides a typing error.
+		// A missing value prints this text. Helm treats it as empty, which hides typos.
 		if strings.Contains(out.String(), "<no value>") {
 			return fmt.Errorf("%s uses a value that there is not", name)
 		}
@@ -92,7 +92,7 @@ func parse(chart string) (*template.Template, []string, error) {
 	templates := template.New("chart")
 	depth := 0
 	functions := sprig.TxtFuncMap()
-	// Nothing of the machine may get into a chart.
+	// A chart must not depend on the machine that renders it.
 	delete(functions, "env")
 	delete(functions, "expandenv")
 	functions["include"] = func(name string, data interface{}) (string, error) {

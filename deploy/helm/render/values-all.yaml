@@ -1,4 +1,4 @@
-# Everything at once, for the test of the chart: five nodes, three of them founders, TLS behind a balancer.
+# Test values that enable every feature: five nodes, three of them founders, TLS behind a load balancer.
 replicas: 5
 image:
   repository: registry.example.net/quorate

@@ -1,4 +1,4 @@
-{{/* Name of everything: that of the release. Node names come from it, and have at most 63 characters. */}}
+{{/* All objects are named after the release. Node names derive from it and have at most 63 characters. */}}
 {{- define "quorate.name" -}}
 {{- .Release.Name | trunc 52 | trimSuffix "-" -}}
 {{- end }}

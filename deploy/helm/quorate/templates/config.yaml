@@ -4,7 +4,7 @@
 {{- if not (or .Values.listeners.plain.enabled .Values.listeners.tls.secretName) }}
 {{- fail "no listener for clients: set listeners.tls.secretName or listeners.plain.enabled" }}
 {{- end }}
-# One file for each pod, which takes the one of its name.
+# One file per pod, named after the pod.
 apiVersion: v1
 kind: ConfigMap
 metadata:

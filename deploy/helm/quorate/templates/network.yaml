@@ -1,5 +1,5 @@
 {{- if .Values.networkPolicy.enabled }}
-# Who may reach which port. Probes come from the machine of the pod and are not asked.
+# Access to each port. Probes come from the pod's host and are always allowed.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -8,7 +8,7 @@ metadata:
 spec:
   serviceName: {{ include "quorate.name" . }}-peers
   replicas: {{ .Values.replicas }}
-  # All at once: at the very first start each waits for all. Updates go one by one all the same.
+  # Pods start in parallel because the founders wait for each other. Updates still roll one pod at a time.
   podManagementPolicy: Parallel
   updateStrategy:
     type: RollingUpdate
@@ -24,7 +24,7 @@ spec:
       labels:
         {{- include "quorate.labels" . | nindent 8 }}
       annotations:
-        # Another configuration is another pod: it is read at the start only. More replicas change nothing for the others.
+        # A configuration change restarts the pods. Adding replicas does not.
         quorate/config: {{ include "quorate.config" (dict "root" . "number" 0) | sha256sum }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
@@ -77,7 +77,7 @@ spec:
         - name: quorate
           image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
           imagePullPolicy: {{ .Values.image.pullPolicy }}
-          # The same at the first start and at every other: the disk says which it is.
+          # Every start uses the same command: an empty disk means a first start.
           args: [serve, --config, /etc/quorate/config/$(POD_NAME).toml]
           env:
             - name: POD_NAME
@@ -102,7 +102,7 @@ spec:
               containerPort: {{ .Values.admin.port }}
             - name: peer
               containerPort: {{ .Values.peer.port }}
-          # Founding and joining take as long as they take.
+          # Founding or joining a cluster can take a long time.
           startupProbe:
             httpGet:
               path: /livez

@@ -1,4 +1,4 @@
-# Stable names of the nodes, for each other. They find each other before they are ready.
+# Stable names for peer links. Nodes must find each other before they are ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -16,7 +16,7 @@ spec:
       port: {{ .Values.peer.port }}
       targetPort: peer
 ---
-# For clients: nodes that are ready, no others.
+# The service for clients. It routes only to ready nodes.
 apiVersion: v1
 kind: Service
 metadata:
