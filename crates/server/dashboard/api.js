@@ -123,7 +123,7 @@ export class ApiError extends Error {
 }
 
 /** Asks the user for the token. Set by the page. @type {(refused: boolean) => Promise<string>} */
-let askToken = () => Promise.reject(new Error('nobody to ask for the token'));
+let askToken = () => Promise.reject(new Error('cannot prompt for the token'));
 /** One prompt for all requests that wait for it. @type {Promise<void> | null} */
 let asking = null;
 
@@ -201,7 +201,7 @@ async function send(method, url, body, token, signal) {
     const late = /** @type {Error} */ (error).name === 'TimeoutError';
     throw new ApiError(0, {
       message: late ? `The node did not answer within ${REQUEST_TIMEOUT_MS / 1000} s.` : 'The node does not answer.',
-      hint: 'The page asks again. If the node is gone for good, open the dashboard of another node.',
+      hint: 'The page keeps retrying. If the node is permanently lost, open the dashboard of another node.',
     });
   }
 }
@@ -215,7 +215,7 @@ async function readAnswer(response, method, path) {
   if (response.type === 'opaqueredirect') {
     throw new ApiError(307, {
       code: 'elsewhere',
-      message: 'This node has no replica of that partition and sends the question to another node.',
+      message: 'This node has no replica of that partition and redirects the request to another node.',
       hint: 'Open the dashboard of a node that has a replica: the partition map names them.',
     });
   }
@@ -233,7 +233,7 @@ async function readAnswer(response, method, path) {
   }
   throw new ApiError(response.status, {
     code: error?.code,
-    message: error?.message ?? (text.trim() || `The node answers with status ${response.status}.`),
+    message: error?.message ?? (text.trim() || `The node answered with status ${response.status}.`),
     hint: error?.hint,
     blockers: answer?.blockers ?? error?.blockers,
   });

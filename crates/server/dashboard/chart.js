@@ -128,7 +128,7 @@ export function summary(values) {
 function inWords(title, series, format) {
   const said = series.map(({ name, values }) => {
     const { now, low, high } = summary(values);
-    return now === null && high === null ? `${name}: nothing known` : `${name}: now ${format(now)}, from ${format(low)} to ${format(high)}`;
+    return now === null && high === null ? `${name}: no data` : `${name}: now ${format(now)}, from ${format(low)} to ${format(high)}`;
   });
   return `${title}, last ten minutes. ${said.join('. ')}.`.replaceAll(UNKNOWN, 'unknown');
 }

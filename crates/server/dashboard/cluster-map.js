@@ -15,8 +15,8 @@ import { brief, bytes, count, plural } from './text.js';
 /** Entries behind from which on a replica is worth a look. */
 const LAG_NOTABLE = 1000;
 
-const SIGNS = ['★ leader', '✓ follower in step', '−12 entries behind', '• follower, only its leader knows the lag', '◌ learner',
-  '⇣ snapshot on its way', '✕ silent or down'];
+const SIGNS = ['★ leader', '✓ follower in sync', '−12 entries behind', '• follower, only its leader knows the lag', '◌ learner',
+  '⇣ receiving a snapshot', '✕ silent or down'];
 
 /**
  * What one node is to one group.
@@ -31,16 +31,16 @@ export function place(group, node) {
   if (node.state === 'down') return { sign: '✕', words: 'node is down', kind: 'silent' };
   const replica = group.replicas?.find((one) => one.node === node.id);
   if (replica && !replica.active) return { sign: '✕', words: 'does not answer', kind: 'silent' };
-  if (replica?.snapshot) return { sign: '⇣', words: 'gets a snapshot', kind: 'behind' };
+  if (replica?.snapshot) return { sign: '⇣', words: 'receiving a snapshot', kind: 'behind' };
   if (replica && replica.lag >= LAG_NOTABLE) return { sign: `−${brief(replica.lag)}`, words: `${plural(replica.lag, 'entry', 'entries')} behind`, kind: 'behind' };
   const role = learner ? 'learner' : 'follower';
   if (replica && replica.lag > 0) return { sign: `−${brief(replica.lag)}`, words: `${role}, ${plural(replica.lag, 'entry', 'entries')} behind`, kind: role };
-  if (replica) return { sign: learner ? '◌' : '✓', words: `${role}, in step`, kind: role };
+  if (replica) return { sign: learner ? '◌' : '✓', words: `${role}, in sync`, kind: role };
   return { sign: learner ? '◌' : '•', words: `${role}, only its leader knows how far it lags`, kind: role };
 }
 
 /**
- * Whether a group needs a look.
+ * Whether a group needs attention.
  * @param {GroupStatus} group
  * @param {NodeStatus[]} nodes
  */
@@ -67,10 +67,10 @@ export function partitionMap(groups, nodes) {
   return [
     h('div', { class: 'scroll map', role: 'region', 'aria-label': 'Partition map', tabindex: '0' },
       h('table', {},
-        h('caption', { class: 'unseen' }, 'Groups, and what each node is to them'),
+        h('caption', { class: 'unseen' }, 'The role of each node in each group'),
         h('thead', {}, h('tr', {}, head.map((name, index) => h('th', { scope: 'col', class: index > nodes.length ? 'number' : index > 0 && 'middle' }, name)))),
         h('tbody', {}, rows))),
-    h('ul', { class: 'key', 'aria-label': 'Signs' }, SIGNS.map((sign) => h('li', {}, sign))),
+    h('ul', { class: 'key', 'aria-label': 'Legend' }, SIGNS.map((sign) => h('li', {}, sign))),
   ];
 }
 
@@ -82,7 +82,7 @@ function label({ id, kind }) {
 /** @param {number} id */
 export function showGroup(id) {
   return openDialog(id === 0 ? 'Group 0, control' : `Group ${id}`, (body, close) => {
-    const content = h('div', { 'aria-live': 'polite' }, h('p', { class: 'busy' }, 'Asking the node …'));
+    const content = h('div', { 'aria-live': 'polite' }, h('p', { class: 'busy' }, 'Loading …'));
     body.append(content, h('div', { class: 'dialog-buttons' }, button('Close', () => close(null), { autofocus: true })));
     api.group(id).then((/** @type {any} */ group) => update(content,
       facts([
@@ -91,7 +91,7 @@ export function showGroup(id) {
         group.queued_bytes !== undefined && ['Queued', bytes(group.queued_bytes)],
       ]),
       (group.replicas ?? []).length > 0 && h('ul', { class: 'plain' }, group.replicas.map((/** @type {any} */ replica) =>
-        h('li', {}, `${leaderName(replica.node)}: ${replica.lag > 0 ? `${plural(replica.lag, 'entry', 'entries')} behind` : 'in step'}${replica.active === false ? ', does not answer' : ''}`))),
+        h('li', {}, `${leaderName(replica.node)}: ${replica.lag > 0 ? `${plural(replica.lag, 'entry', 'entries')} behind` : 'in sync'}${replica.active === false ? ', does not answer' : ''}`))),
       findingList(group.findings ?? [])), (error) => update(content, problem(error)));
   });
 }

@@ -94,7 +94,7 @@ export function confirmPlan({ title, label, fields, plan, show, act }) {
         update(said, refusal(error));
       }
     }, { class: 'primary', disabled: true }));
-    update(said, h('p', { class: 'busy' }, 'Asking what would happen …'));
+    update(said, h('p', { class: 'busy' }, 'Checking what would happen …'));
     // A plan that is asked for again leaves everything in its place until it is there: the change may have come from the
     // same press that is on its way to the button.
     const ask = async () => {
@@ -139,7 +139,7 @@ export function findingList(findings) {
  * @returns {Promise<string>}
  */
 export async function promptToken(refused) {
-  const token = await openDialog('This node asks for a token', (body, /** @type {(token: string | null) => void} */ close) => {
+  const token = await openDialog('This node requires a token', (body, /** @type {(token: string | null) => void} */ close) => {
     const input = /** @type {HTMLInputElement} */ (h('input', { type: 'password', name: 'token', required: true, autocomplete: 'off', autofocus: true, spellcheck: 'false' }));
     const form = h('form', {
       onsubmit: (/** @type {Event} */ event) => {
@@ -148,7 +148,7 @@ export async function promptToken(refused) {
       },
     },
     refused && h('div', { class: 'problem', role: 'alert' }, h('strong', {}, 'The node refused that token.')),
-    field('Bearer token', input, 'The text in the file that admin.token_file names. It is kept in this tab only, until the tab is closed.'),
+    field('Bearer token', input, 'A token from the file set in admin.token_file. It is kept in this tab only, until the tab is closed.'),
     h('div', { class: 'dialog-buttons' }, h('button', { type: 'submit', class: 'primary' }, 'Use token')));
     body.append(form);
   }, { fixed: true });

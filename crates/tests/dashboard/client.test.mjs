@@ -59,7 +59,7 @@ test('a server that speaks before CONNACK, or no MQTT, is left', () => {
   assert.match(last().text, /before CONNACK/);
   connected();
   server('f7 00');
-  assert.match(last().text, /no MQTT 5/);
+  assert.match(last().text, /invalid MQTT 5/);
   assert.deepEqual(sent, ['e0 01 81']);
 });
 
@@ -142,7 +142,7 @@ test('a lost connection says what was not acknowledged, and a DISCONNECT of the 
   assert.equal(await lost, '');
   connected();
   server('e0 01 98');
-  assert.equal(last().text, 'the server said DISCONNECT: administrative action (0x98)');
+  assert.equal(last().text, 'the server sent DISCONNECT: administrative action (0x98)');
   await assert.rejects(client.publish({ topic: 't', payload: bytes('78'), qos: 0, retain: false }), /no connection/);
 });
 

@@ -33,10 +33,10 @@ test('the map says what a node is to a group', () => {
   const group = (replicas, more = {}) => ({ id: 1, leader: 1, voters: [1, 2], learners: [3], replicas, ...more });
   assert.equal(place(group([]), node(1)).kind, 'leader');
   assert.equal(place(group([]), node(2)).words, 'follower, only its leader knows how far it lags');
-  assert.equal(place(group([replica(2)]), node(2)).words, 'follower, in step');
+  assert.equal(place(group([replica(2)]), node(2)).words, 'follower, in sync');
   assert.equal(place(group([replica(2, { lag: 12 })]), node(2)).sign, '−12');
   assert.equal(place(group([replica(2, { lag: 4210 })]), node(2)).kind, 'behind');
-  assert.equal(place(group([replica(3, { snapshot: true })]), node(3)).words, 'gets a snapshot');
+  assert.equal(place(group([replica(3, { snapshot: true })]), node(3)).words, 'receiving a snapshot');
   assert.equal(place(group([replica(2, { active: false })]), node(2)).kind, 'silent');
   assert.equal(place(group([]), node(2, 'down')).kind, 'silent');
   assert.equal(place(group([]), node(4)).kind, 'absent');

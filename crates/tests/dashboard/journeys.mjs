@@ -208,7 +208,7 @@ const MOCKED = {
     await page.getByRole('link', { name: 'press/line 4' }).click();
     await reads(page.locator('h1'), 'Session press/line 4');
     await reads(page.getByRole('region', { name: 'Backlog' }), '0 of 1,000');
-    await reads(page.getByRole('region', { name: 'What keeps messages from it' }), 'no connection');
+    await reads(page.getByRole('region', { name: 'Delivery status' }), 'no connection');
     await reads(page.getByRole('region', { name: 'Subscriptions' }), 'orders/+/press');
   },
 
@@ -225,7 +225,7 @@ const MOCKED = {
     await reads(page.locator('#notices'), 'sensor-001 was disconnected from n2');
     await button(page, 'Purge …').click();
     await page.getByRole('dialog').getByRole('button', { name: 'Purge sensor-001' }).click();
-    await reads(page.getByRole('region', { name: 'What keeps messages from it' }), 'There is no session');
+    await reads(page.getByRole('region', { name: 'Delivery status' }), 'There is no session');
   },
 
   async 'a drain shows first what would happen, leaders move, and undrain ends it'({ open }) {
@@ -322,7 +322,7 @@ const MOCKED = {
     const mock = new Mock({ token: 'sesame' });
     const page = await open({ mock });
     await go(page, '#/cluster');
-    const dialog = page.getByRole('dialog', { name: 'This node asks for a token' });
+    const dialog = page.getByRole('dialog', { name: 'This node requires a token' });
     await dialog.getByLabel('Bearer token').fill('wrong');
     await page.keyboard.press('Enter');
     await reads(dialog, 'refused that token');
@@ -374,7 +374,7 @@ const MOCKED = {
     await reads(page.locator('.readout').first(), /in [\d,]+ +out [\d,]+/);
     const told = await page.getByRole('img', { name: /^Messages per second/ }).getAttribute('aria-label');
     assert.match(told, /in: now [\d,]+, from [\d,]+ to [\d,]+/);
-    await page.getByLabel('Figures of').selectOption('n2');
+    await page.getByLabel('Figures for').selectOption('n2');
     await page.getByText('Numbers of Messages per second').click();
     await seen(page.getByRole('table', { name: 'Messages per second, last ten minutes' }));
   },
@@ -413,10 +413,10 @@ for (const older of [false, true]) {
     mock.older = older;
     const page = await open();
     await go(page, '#/cluster');
-    const attention = page.getByRole('region', { name: 'What needs attention' });
-    await reads(attention, older ? 'n3 is down.' : 'Groups 0 to 16 have one replica less until n3 is back');
+    const attention = page.getByRole('region', { name: 'Problems that need attention' });
+    await reads(attention, older ? 'n3 is down.' : 'Groups 0 to 16 have one replica fewer until n3 is back');
     assert.equal(await attention.getByRole('listitem').count(), older ? 2 : 1, 'the replicas on n3 have no lines of their own');
-    await reads(page.getByLabel('Figures of the cluster'), /Nodes ready *2 *of 3/);
+    await reads(page.getByLabel('Cluster figures'), /Nodes ready *2 *of 3/);
     await shoot(page, `down-${older}`);
   };
 }
@@ -468,7 +468,7 @@ const REAL = {
     await go(page, '#/client');
     await page.getByLabel('WebSocket address').fill(base.replace('http', 'ws'));
     await button(page, 'Connect').click();
-    await reads(page.locator('.log .problem'), 'nothing that speaks MQTT on WebSocket answers');
+    await reads(page.locator('.log .problem'), 'no MQTT WebSocket listener answers');
   },
 
   async 'the backlog of an offline client is found'({ open, base }) {
@@ -493,7 +493,7 @@ const REAL = {
     await page.getByRole('link', { name: sleeper }).click();
     await reads(page.locator('h1'), `Session ${sleeper}`);
     await reads(page.getByRole('region', { name: 'Backlog' }), '3 of');
-    await reads(page.getByRole('region', { name: 'What keeps messages from it' }), /connect/i);
+    await reads(page.getByRole('region', { name: 'Delivery status' }), /connect/i);
     await page.reload();
     await reads(page.getByRole('region', { name: 'Backlog' }), '3 of');
     await reads(page.getByRole('region', { name: 'Subscriptions' }), 'sleeper/#');
@@ -541,7 +541,7 @@ const REAL = {
       assert.equal((await fetch(`${node.base}/v1/cluster/state`)).status, 401);
       const page = await openAt(node.base);
       await go(page, '#/nodes/guarded');
-      const dialog = page.getByRole('dialog', { name: 'This node asks for a token' });
+      const dialog = page.getByRole('dialog', { name: 'This node requires a token' });
       await dialog.getByLabel('Bearer token').fill('another-token-of-the-same-length-as-it');
       await page.keyboard.press('Enter');
       await reads(dialog, 'refused that token');
@@ -571,7 +571,7 @@ const REAL = {
     await go(page, `#/nodes/${name}`);
     await button(page, 'Drain …').click();
     const dialog = page.getByRole('dialog', { name: `Drain ${name}?` });
-    await dialog.getByLabel('Seconds that clients have to leave').fill('0');
+    await dialog.getByLabel('Grace period in seconds').fill('0');
     await reads(dialog, '1 client would have to connect elsewhere');
     await dialog.getByRole('button', { name: `Drain ${name}` }).click();
     await page.getByRole('region', { name: 'Maintenance' }).filter({ hasText: 'drained: it may be stopped' }).waitFor({ timeout: SENT_AWAY_TIMEOUT_MS });
@@ -589,9 +589,9 @@ const REAL = {
     const page = await open();
     await go(page, '#/nodes/n3');
     await button(page, 'Transfer leadership …').click();
-    await reads(page.getByRole('dialog'), 'n3 leads nothing from then on');
+    await reads(page.getByRole('dialog'), 'n3 will lead no group');
     await page.getByRole('dialog').getByRole('button', { name: 'Transfer leadership' }).click();
-    await reads(page.getByRole('region', { name: 'Maintenance' }), /is not to lead.*Leads0 groups/);
+    await reads(page.getByRole('region', { name: 'Maintenance' }), /leadership disabled.*Leads0 groups/);
     await button(page, 'Let it lead again …').click();
     await page.getByRole('dialog').getByRole('button', { name: 'Let n3 lead' }).click();
     await reads(page.locator('#notices'), 'n3 may lead again');
@@ -626,16 +626,16 @@ const REAL = {
     const form = page.getByRole('region', { name: 'Log level' });
     const before = await form.getByLabel('Filter').inputValue();
     await form.getByLabel('Filter').fill('warn');
-    await form.getByLabel('For seconds').fill('5');
+    await form.getByLabel('Duration in seconds').fill('5');
     await form.getByRole('button', { name: 'Set' }).click();
     await reads(form, 'logs at warn for 5 s, then as before');
     await form.getByLabel('Filter').fill('no=such=level');
     await form.getByRole('button', { name: 'Set' }).click();
     await seen(form.getByRole('alert'));
     await form.getByLabel('Filter').fill(before);
-    await form.getByLabel('For seconds').fill('');
+    await form.getByLabel('Duration in seconds').fill('');
     await form.getByRole('button', { name: 'Set' }).click();
-    await reads(form, 'until it is told otherwise');
+    await reads(form, 'until the level is changed again');
   },
 
   async 'every view opens on a real node, and axe finds nothing serious'({ open, shoot }) {

@@ -103,6 +103,8 @@ export class Mock {
           .map((one) => ({ client_id: one.client_id, messages: one.queued_messages, bytes: one.queued_bytes, oldest_ms: one.queued_messages * 900, online: Boolean(one.owner), node: one.owner ? this.name(one.owner) : null })) }];
       case 'GET slow-consumers':
         return [200, { consumers: [{ client_id: 'sensor-004', node: 'n2', inflight: 32, inflight_max: 32, queued: 812, oldest_unacked_ms: 43_120, dropped: 20 }] }];
+      case 'GET publishers':
+        return [200, { publishers: [{ client_id: 'sensor-001', node: 'n1', messages_per_s: 120, bytes_per_s: 7_680 }], complete: true }];
       case 'GET retained':
         return this.retainedAnswer(key, query);
       case 'DELETE retained':
@@ -126,6 +128,10 @@ export class Mock {
     if (key === 'message') {
       const bytes = query.get('topic') === 'plant/binary' ? Buffer.from([0, 1, 2, 255]) : Buffer.from('{"state":"running ✓"}');
       return [200, { topic: query.get('topic'), qos: 1, payload_base64: bytes.toString('base64'), payload_bytes: bytes.length, content_type: 'application/json', user_properties: [['line', '4']], expiry_s: null }];
+    }
+    if (key === 'usage') {
+      const bytes = this.retained.reduce((sum, one) => sum + one.payload_bytes, 0);
+      return [200, { topics: [{ filter: 'plant/#', messages: this.retained.length, bytes }], missing_partitions: [], complete: true }];
     }
     const filter = query.get('filter').replace(/#$/, '');
     return [200, { messages: this.retained.filter((one) => one.topic.startsWith(filter)), next: null }];
@@ -161,7 +167,7 @@ export class Mock {
     const names = [...this.down].join(', ');
     return [{
       code: 'peers_unreachable', message: `There is no link to ${names} (for 31 s). All groups have a quorum without them.`, hint: 'start these nodes',
-      consequences: [`groups 0 to ${this.leaders.length - 1} have one replica less until ${names} is back`],
+      consequences: [`groups 0 to ${this.leaders.length - 1} have one replica fewer until ${names} is back`],
     }];
   }
 

@@ -75,7 +75,7 @@ export class MqttClient {
 
   /** @param {ConnectOptions} options */
   connect(options) {
-    if (this.state !== 'closed') throw new Error('there is a connection already');
+    if (this.state !== 'closed') throw new Error('already connected');
     this.reset();
     this.state = 'connecting';
     this.options = options;
@@ -106,7 +106,7 @@ export class MqttClient {
     try {
       for (const packet of this.decoder.push(bytes)) this.onPacket(packet);
     } catch (error) {
-      this.fail(`what the server sent is no MQTT 5: ${/** @type {Error} */ (error).message}`, 0x81);
+      this.fail(`the server sent invalid MQTT 5: ${/** @type {Error} */ (error).message}`, 0x81);
     }
   }
 
@@ -139,10 +139,10 @@ export class MqttClient {
         this.pingSent = false;
         return undefined;
       case 'disconnect':
-        this.reason = `the server said DISCONNECT: ${reasonText(reason)}${detail(packet.properties)}`;
+        this.reason = `the server sent DISCONNECT: ${reasonText(reason)}${detail(packet.properties)}`;
         return this.socket?.close();
       default:
-        return this.fail(`the server sent ${type.toUpperCase()}, which was not asked for`, 0x82);
+        return this.fail(`the server sent an unexpected ${type.toUpperCase()}`, 0x82);
     }
   }
 
@@ -223,7 +223,7 @@ export class MqttClient {
    */
   finish(packetId, text, failed) {
     const waiting = this.waiting.get(packetId);
-    if (!waiting) return this.report({ kind: 'problem', text: `an answer to nothing, packet ${packetId}: ${text}` });
+    if (!waiting) return this.report({ kind: 'problem', text: `unexpected acknowledgement, packet ${packetId}: ${text}` });
     this.waiting.delete(packetId);
     this.report({ kind: failed ? 'problem' : 'note', text: `${waiting.what}: ${text}` });
     return waiting.done(text);
@@ -242,7 +242,7 @@ export class MqttClient {
       return '';
     }
     if (this.waiting.size >= this.inflightMax) {
-      throw new Error(`${this.waiting.size} packets are not acknowledged yet; no more are sent before the server answers`);
+      throw new Error(`${this.waiting.size} packets are not acknowledged yet; no more are sent until the server answers`);
     }
     const { packetId, answered } = this.wait(`published to ${topic} with QoS ${qos}`);
     this.send(encodePublish({ topic, payload, qos, retain, packetId }));
@@ -295,7 +295,7 @@ export class MqttClient {
   onClose(event) {
     if (this.state === 'closed') return;
     const refused = this.state === 'connecting'
-      ? 'no connection: nothing that speaks MQTT on WebSocket answers at this address'
+      ? 'no connection: no MQTT WebSocket listener answers at this address'
       : `the connection broke${event.code ? ` (WebSocket code ${event.code})` : ''}`;
     const lost = this.waiting.size;
     const text = (this.reason || refused) + (lost > 0 ? `; ${lost === 1 ? 'one packet was' : `${lost} packets were`} not acknowledged` : '');

@@ -76,7 +76,7 @@ class Writer {
   }
   /** @param {number} value */
   variable(value) {
-    if (!(value >= 0 && value <= 268_435_455)) throw new RangeError(`${value} is no variable byte integer`);
+    if (!(value >= 0 && value <= 268_435_455)) throw new RangeError(`${value} is not a variable byte integer`);
     do {
       const rest = Math.floor(value / 128);
       this.u8((value % 128) | (rest > 0 ? 0x80 : 0));
@@ -103,7 +103,7 @@ class Writer {
     const body = new Writer();
     for (const [name, value] of Object.entries(properties)) {
       const known = IDENTIFIERS.get(name);
-      if (!known) throw new RangeError(`no property is called ${name}`);
+      if (!known) throw new RangeError(`unknown property ${name}`);
       if (value === undefined || value === null) continue;
       const { identifier, kind } = known;
       if (kind === 'pair') {
@@ -240,7 +240,7 @@ class Reader {
     try {
       return decoder.decode(this.binary());
     } catch (error) {
-      throw error instanceof MalformedPacket ? error : new MalformedPacket('a text is not UTF-8');
+      throw error instanceof MalformedPacket ? error : new MalformedPacket('a string is not UTF-8');
     }
   }
   /** @returns {Properties} */
@@ -258,7 +258,7 @@ class Reader {
       } else if (name === 'subscription_identifier') {
         (found[name] ??= []).push(part.variable());
       } else if (name in found) {
-        throw new MalformedPacket(`${name} comes twice`);
+        throw new MalformedPacket(`${name} appears twice`);
       } else {
         found[name] = part[kind]();
       }

@@ -51,7 +51,7 @@ function onEvent(event) {
   switch (event.kind) {
     case 'open':
       state.clientId = event.clientId;
-      log('●', 'open', `Connected as ${event.clientId}: ${event.sessionPresent ? 'the session was there' : 'a new session'}, keep-alive ${event.keepAlive} s`);
+      log('●', 'open', `Connected as ${event.clientId}: ${event.sessionPresent ? 'session resumed' : 'a new session'}, keep-alive ${event.keepAlive} s`);
       announce(`Connected as ${event.clientId}`);
       break;
     case 'closed':
@@ -143,7 +143,7 @@ export function open(root, rest, signal) {
 
   const connection = h('form', { class: 'fields', onsubmit: submitted(() => connect(password)) },
     h('div', { class: 'wide' }, field('WebSocket address', url), addresses),
-    field('Client identifier', input('clientId', { placeholder: 'the server gives one' })),
+    field('Client identifier', input('clientId', { placeholder: 'assigned by the server' })),
     field('User name', input('username')), field('Password', password),
     field('Keep-alive, s', input('keepAlive', { type: 'number', min: 0, max: 65_535 })),
     field('Session expiry, s', input('sessionExpiry', { type: 'number', min: 0, max: 4_294_967_295 })),
@@ -246,7 +246,7 @@ function websocketUrl({ kind, address }) {
 /** @param {HTMLInputElement} password */
 function connect(password) {
   const text = String(typed.url);
-  if (!/^wss?:\/\//.test(text)) throw new Error('the address begins with ws:// or wss://');
+  if (!/^wss?:\/\//.test(text)) throw new Error('the address must begin with ws:// or wss://');
   log('→', 'note', `Connecting to ${text}`);
   client.connect({
     url: text,

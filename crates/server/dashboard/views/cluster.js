@@ -32,7 +32,7 @@ export function open(root, rest, signal) {
   const draw = oncePerPicture(() => {
     if (signal.aborted) return undefined;
     const state = clusterState.value;
-    if (!state) return update(root, clusterState.error ? problem(clusterState.error) : h('p', { class: 'busy' }, 'Asking the node …'));
+    if (!state) return update(root, clusterState.error ? problem(clusterState.error) : h('p', { class: 'busy' }, 'Loading …'));
     update(root, clusterState.error && problem(clusterState.error), warnings(state), summary(state, level), nodes(state),
       h('div', { class: 'beside', 'data-key': 'beside' }, panel('Partition map', filterBox(onlyTroubled, (only) => {
         onlyTroubled = only;
@@ -67,7 +67,7 @@ export function open(root, rest, signal) {
 function warnings(state) {
   const found = state.findings ?? findingsOfOlder(state);
   if (found.length === 0) return null;
-  return h('section', { class: 'problem', 'aria-label': 'What needs attention', 'data-key': 'warnings' },
+  return h('section', { class: 'problem', 'aria-label': 'Problems that need attention', 'data-key': 'warnings' },
     h('strong', {}, 'Needs attention'), findingList(found));
 }
 
@@ -102,7 +102,7 @@ function summary(state, level) {
   const connections = figures.value?.total.connections;
   const tile = (/** @type {string} */ name, /** @type {string} */ value, note = '') =>
     h('div', {}, h('dt', {}, name), h('dd', {}, value, note && h('span', { class: 'note' }, ` ${note}`)));
-  return h('dl', { class: 'tiles', 'data-key': 'summary', 'aria-label': 'Figures of the cluster' },
+  return h('dl', { class: 'tiles', 'data-key': 'summary', 'aria-label': 'Cluster figures' },
     tile('Nodes ready', `${ready}`, `of ${state.nodes.length}`),
     tile('Groups led', `${led}`, `of ${state.groups.length}`),
     connections === undefined ? tile('Connections', count(state.totals.connections), `on ${state.node_name}`) : tile('Connections', count(connections)),
@@ -115,7 +115,7 @@ function summary(state, level) {
 /** @param {ClusterState} state */
 function nodes(state) {
   return panel('Nodes', null, table({
-    caption: 'Nodes of the cluster',
+    caption: 'Cluster nodes',
     rows: state.nodes,
     key: (node) => `node-${node.id}`,
     empty: 'The node knows of no members.',
@@ -139,7 +139,7 @@ export function nodeState(node) {
   if (node.draining) return badge('warn', 'draining');
   if (node.ready === false) return badge('warn', 'not ready');
   const state = node.ready ? 'ready' : 'running';
-  return badge('ok', node.duty === 'follow' ? `${state}, is not to lead` : state);
+  return badge('ok', node.duty === 'follow' ? `${state}, leadership disabled` : state);
 }
 
 /**
@@ -149,7 +149,7 @@ export function nodeState(node) {
 function filterBox(checked, changed) {
   const box = /** @type {HTMLInputElement} */ (h('input', { type: 'checkbox', onchange: (/** @type {Event} */ event) => changed(/** @type {HTMLInputElement} */ (event.target).checked) }));
   box.checked = checked;
-  return h('label', { class: 'check' }, box, ' Only groups that need a look');
+  return h('label', { class: 'check' }, box, ' Only groups that need attention');
 }
 
 /**
@@ -158,7 +158,7 @@ function filterBox(checked, changed) {
  */
 function map(state, onlyTroubled) {
   const groups = onlyTroubled ? state.groups.filter((group) => troubled(group, state.nodes)) : state.groups;
-  if (groups.length === 0) return h('p', { class: 'empty' }, 'No group needs a look: each has a leader, and no replica is known to be silent or far behind.');
+  if (groups.length === 0) return h('p', { class: 'empty' }, 'No group needs attention: each has a leader, and no replica is known to be silent or far behind.');
   return partitionMap(groups, state.nodes);
 }
 

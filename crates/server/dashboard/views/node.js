@@ -33,11 +33,11 @@ export function open(root, [name], signal) {
   let opened = '';
   clusterState.follow(signal, () => {
     const state = clusterState.value;
-    if (!state) return update(head, clusterState.error ? problem(clusterState.error) : h('p', { class: 'busy' }, 'Asking the node …'));
+    if (!state) return update(head, clusterState.error ? problem(clusterState.error) : h('p', { class: 'busy' }, 'Loading …'));
     const shown = name ?? state.node_name;
     update(tabs, h('ul', {}, state.nodes.map((node) => h('li', {}, h('a', { href: `#/nodes/${encodeURIComponent(node.name)}`, 'aria-current': node.name === shown && 'page' }, node.name)))));
     const node = state.nodes.find((one) => one.name === shown);
-    if (!node) return update(head, h('p', { class: 'problem' }, `The cluster has no node that is called ${shown}.`));
+    if (!node) return update(head, h('p', { class: 'problem' }, `The cluster has no node named ${shown}.`));
     update(head, about(node));
     if (opened === '') {
       opened = shown;
@@ -81,8 +81,8 @@ function about(node) {
 /** @param {NodeStatus} node */
 function elsewhere(node) {
   const address = node.admin && /^https?:\/\//.test(node.admin) ? node.admin : null;
-  return h('p', {}, 'Only the node itself can tell why it is not ready, and only there its log level is set. ',
-    address ? h('a', { href: `${address}/#/nodes/${encodeURIComponent(node.name)}` }, `Open the dashboard of ${node.name}`) : `The address of the admin listener of ${node.name} is not known here.`);
+  return h('p', {}, 'Readiness details and the log level are available only on the node itself. ',
+    address ? h('a', { href: `${address}/#/nodes/${encodeURIComponent(node.name)}` }, `Open the dashboard of ${node.name}`) : `The admin address of ${node.name} is not known here.`);
 }
 
 /**
@@ -120,9 +120,9 @@ function maintenance(name, status, load) {
   return panel('Maintenance', h('div', { class: 'actions' }, buttons), facts([
     ['State', dutyBadge(status, empty)],
     ['Leads', plural(status.leads.length, 'group')],
-    ['Connections', connections === undefined ? 'known to the node itself' : `${count(connections)}${own ? '' : ', by its last figures'}`],
+    ['Connections', connections === undefined ? 'known only to the node itself' : `${count(connections)}${own ? '' : ', as last reported'}`],
     status.duty !== 'full' && status.since_ms !== undefined && ['For', seconds(Math.floor(status.since_ms / 1000))],
-    status.draining && status.grace_s !== undefined && ['Time for clients', `${status.grace_s} s`],
+    status.draining && status.grace_s !== undefined && ['Grace period', `${status.grace_s} s`],
   ]));
 }
 
@@ -138,7 +138,7 @@ function lookAgain(load) {
  */
 function dutyBadge(status, empty) {
   if (status.draining) return empty || status.quiescent ? badge('info', 'drained: it may be stopped') : badge('warn', 'draining');
-  return status.duty === 'follow' ? badge('warn', 'in service, is not to lead') : badge('ok', 'in service');
+  return status.duty === 'follow' ? badge('warn', 'in service, leadership disabled') : badge('ok', 'in service');
 }
 
 /**
@@ -151,7 +151,7 @@ async function drain(name, load) {
   const answer = await confirmPlan({
     title: `Drain ${name}?`,
     label: `Drain ${name}`,
-    fields: field('Seconds that clients have to leave', grace, 'After that the node closes their connections; they connect to another node.'),
+    fields: field('Grace period in seconds', grace, 'After that the node closes their connections; they connect to another node.'),
     plan: () => api.drain(name, true, given()),
     show: (plan) => ({
       allowed: (plan.blockers ?? []).length === 0,
@@ -174,8 +174,8 @@ async function drain(name, load) {
  */
 function clientsLeave(name, connections) {
   const shown = connections ?? figuresOf(name)?.connections;
-  if (shown === undefined) return 'Its clients would have to connect elsewhere. How many there are only the node itself knows.';
-  const source = connections === undefined ? ', by its last figures' : '';
+  if (shown === undefined) return 'Its clients would have to connect elsewhere. Only the node itself knows how many there are.';
+  const source = connections === undefined ? ', as last reported' : '';
   return shown === 0 ? `No client is connected to it${source}.` : `${plural(shown, 'client')} would have to connect elsewhere${source}.`;
 }
 
@@ -184,7 +184,7 @@ function moves(targets = []) {
   const to = new Map();
   for (const move of targets) to.set(move.to, [...(to.get(move.to) ?? []), move.group]);
   if (to.size === 0) return '';
-  return `: ${list([...to].map(([node, groups]) => `${groups.join(', ')} to ${node ?? 'nobody'}`))}`;
+  return `: ${list([...to].map(([node, groups]) => `${groups.join(', ')} to ${node ?? 'no node'}`))}`;
 }
 
 /**
@@ -214,7 +214,7 @@ async function transfer(name, load) {
     show: (plan) => ({
       allowed: true,
       content: [
-        h('p', {}, `${name} leads nothing from then on, until it is let to lead again. Its clients stay.`),
+        h('p', {}, `${name} will lead no group until you let it lead again. Its clients stay connected.`),
         plan.moved.length === 0 && h('p', {}, 'It leads no group now.'),
         plan.moved.length > 0 && [h('p', {}, `${plural(plan.moved.length, 'group')} would get another leader:`), h('ul', {}, h('li', {}, moves(plan.moved).slice(2)))],
         plan.left.length > 0 && [h('p', {}, 'These would stay:'), h('ul', {}, plan.left.map((one) => h('li', {}, `Group ${one.group}: ${one.reason}`)))],
@@ -236,7 +236,7 @@ async function transfer(name, load) {
 async function leadAgain(name, load) {
   const answer = await confirmAction({
     title: `Let ${name} lead again?`,
-    text: `Groups may choose ${name} as their leader again. Leadership is spread over the nodes by itself.`,
+    text: `Groups may choose ${name} as their leader again. Leadership is rebalanced automatically.`,
     label: `Let ${name} lead`,
     act: () => api.leadAgain(name),
   });
@@ -289,11 +289,11 @@ async function openLogLevel(root) {
       try {
         const answer = await api.setLogLevel(filter.value, Number(lasting.value) || undefined);
         filter.value = answer.filter;
-        update(said, badge('ok', lasting.value ? `The node logs at ${answer.filter} for ${lasting.value} s, then as before.` : `The node logs at ${answer.filter} until it is told otherwise.`));
+        update(said, badge('ok', lasting.value ? `The node logs at ${answer.filter} for ${lasting.value} s, then as before.` : `The node logs at ${answer.filter} until the level is changed again.`));
       } catch (error) {
         update(said, problem(error));
       }
     },
-  }, field('Filter', filter, 'such as info, or info,quorate_node=debug'), field('For seconds', lasting, 'empty: until changed again'),
+  }, field('Filter', filter, 'such as info, or info,quorate_node=debug'), field('Duration in seconds', lasting, 'empty: until changed again'),
   h('button', { type: 'submit' }, 'Set')), said);
 }

@@ -30,25 +30,25 @@ export function open(root, rest, signal) {
         caption: 'Longest queues of the cluster, longest first',
         rows: answer.queues,
         key: (row) => `queue-${row.client_id}`,
-        empty: 'No messages wait for anybody.',
+        empty: 'No messages are queued.',
         columns: [
           client,
           { name: 'Connection', cell: (row) => (row.online ? badge('ok', `online${row.node ? ` on ${row.node}` : ''}`) : badge('quiet', 'offline')) },
           { name: 'Messages', number: true, cell: (row) => count(row.messages) },
           { name: 'Bytes', number: true, cell: (row) => bytes(row.bytes) },
-          { name: 'Oldest waits', number: true, cell: (row) => millis(row.oldest_ms) },
+          { name: 'Age of oldest', number: true, cell: (row) => millis(row.oldest_ms) },
         ],
       })]),
       show(signal, publishers, 'Publishers', api.publishers, (answer) => [incomplete(answer), table({
-        caption: 'Clients that publish most, by the last second',
+        caption: 'Busiest publishers in the last second',
         rows: answer.publishers,
         key: (row) => `publisher-${row.client_id}`,
-        empty: 'Nobody has published within the last second.',
+        empty: 'No client has published in the last second.',
         columns: [
           client,
           { name: 'Node', cell: (row) => row.node ?? '–' },
-          { name: 'Messages each second', number: true, cell: (row) => rate(row.messages_per_s) },
-          { name: 'Bytes each second', number: true, cell: (row) => bytes(row.bytes_per_s) },
+          { name: 'Messages per second', number: true, cell: (row) => rate(row.messages_per_s) },
+          { name: 'Bytes per second', number: true, cell: (row) => bytes(row.bytes_per_s) },
         ],
       })]),
       show(signal, slow, 'Slow consumers', api.slowConsumers, (answer) => [incomplete(answer), table({
@@ -87,6 +87,6 @@ async function show(signal, root, name, ask, draw) {
 
 /** @param {{incomplete_groups?: number[], complete?: boolean}} answer */
 export function incomplete({ incomplete_groups: missing = [], complete = true }) {
-  if (missing.length > 0) return h('p', { class: 'problem' }, `Not complete: these partitions could not be read: ${missing.join(', ')}.`);
-  return complete ? null : h('p', { class: 'note' }, 'Some nodes had more than they could look through in time, or did not answer: there may be others.');
+  if (missing.length > 0) return h('p', { class: 'problem' }, `Incomplete: these partitions could not be read: ${missing.join(', ')}.`);
+  return complete ? null : h('p', { class: 'note' }, 'The list may be incomplete: some nodes did not answer, or could not finish their scan in time.');
 }

@@ -58,7 +58,7 @@ function below(answer) {
   return [
     incomplete({ incomplete_groups: answer.missing_partitions, complete: answer.complete }),
     table({
-      caption: 'Below which topics most is retained, most bytes first',
+      caption: 'Retained messages by topic prefix, largest first',
       rows: answer.topics,
       key: (row) => `usage-${row.filter}`,
       empty: 'Nothing is retained.',
@@ -86,7 +86,7 @@ function found(page, load) {
       caption: 'Retained messages',
       rows: page.messages,
       key: (message) => `topic-${message.topic}`,
-      empty: page.next ? 'None in what was read so far. More may follow on the next page.' : `No topic with a retained message matches ${search.filter}.`,
+      empty: page.next ? 'No matches so far. More may follow on the next page.' : `No topic with a retained message matches ${search.filter}.`,
       columns: [
         { name: 'Topic', head: true, cell: (message) => h('code', {}, message.topic) },
         { name: 'QoS', number: true, cell: (message) => message.qos },
@@ -110,7 +110,7 @@ function found(page, load) {
 /** @param {string} topic */
 function view(topic) {
   return openDialog(topic, (body, close) => {
-    const content = h('div', {}, h('p', { class: 'busy' }, 'Asking the node …'));
+    const content = h('div', {}, h('p', { class: 'busy' }, 'Loading …'));
     body.append(content, h('div', { class: 'dialog-buttons' }, button('Close', () => close(null), { autofocus: true })));
     api.retainedMessage(topic).then((message) => {
       const payload = Uint8Array.from(atob(message.payload_base64 ?? ''), (char) => char.charCodeAt(0));
@@ -133,7 +133,7 @@ export function payloadText(payload) {
   if (payload.length === 0) return '(empty)';
   const shown = payload.subarray(0, SHOWN_MAX);
   const rest = payload.length - shown.length;
-  const more = rest > 0 ? `\n… ${count(rest)} bytes more` : '';
+  const more = rest > 0 ? `\n… ${count(rest)} more bytes` : '';
   try {
     const text = new TextDecoder('utf-8', { fatal: true }).decode(shown, { stream: rest > 0 });
     if (!/[\u0000-\u0008\u000e-\u001f]/.test(text)) return text + more;
@@ -142,7 +142,7 @@ export function payloadText(payload) {
   }
   const bytesShown = shown.subarray(0, 1024);
   const left = payload.length - bytesShown.length;
-  return Array.from(bytesShown, (byte) => byte.toString(16).padStart(2, '0')).join(' ') + (left > 0 ? `\n… ${count(left)} bytes more` : '');
+  return Array.from(bytesShown, (byte) => byte.toString(16).padStart(2, '0')).join(' ') + (left > 0 ? `\n… ${count(left)} more bytes` : '');
 }
 
 /**
@@ -152,7 +152,7 @@ export function payloadText(payload) {
 async function remove(topic, load) {
   const answer = await confirmAction({
     title: `Delete the retained message of ${topic}?`,
-    text: [h('p', {}, 'New subscribers of ', h('code', {}, topic), ' will no longer get it. Those who have it keep it.'), h('p', {}, 'This cannot be undone.')],
+    text: [h('p', {}, 'New subscribers to ', h('code', {}, topic), ' will no longer get it. Existing subscribers are not notified.'), h('p', {}, 'This cannot be undone.')],
     label: `Delete ${topic}`,
     tone: 'danger',
     act: () => api.deleteRetained(topic),

@@ -77,7 +77,7 @@ function found(page, load) {
       caption: 'Sessions',
       rows: page.sessions.filter(fits),
       key: (session) => `session-${session.client_id}`,
-      empty: next ? 'None in what was read so far. More may follow on the next page.' : search.prefix || search.online || search.min_queued ? 'No session fits.' : 'There are no sessions.',
+      empty: next ? 'No matches so far. More may follow on the next page.' : search.prefix || search.online || search.min_queued ? 'No session matches.' : 'There are no sessions.',
       columns: [
         { name: 'Client', head: true, cell: (session) => h('a', { class: 'id', href: `#/sessions/${encodeURIComponent(session.client_id)}` }, session.client_id || '(empty)') },
         { name: 'Connection', cell: (session) => (session.owner ? badge('ok', `online on ${nodeName(session.owner)}`) : badge('quiet', 'offline')) },
@@ -111,7 +111,7 @@ function fits(session) {
  * @param {AbortSignal} signal
  */
 function openDetail(root, id, signal) {
-  const content = h('div', {}, h('p', { class: 'busy' }, 'Asking the node …'));
+  const content = h('div', {}, h('p', { class: 'busy' }, 'Loading …'));
   root.append(h('p', {}, h('a', { href: '#/sessions' }, '← All sessions')), content);
   const load = async () => {
     try {
@@ -131,7 +131,7 @@ function openDetail(root, id, signal) {
 function detail(answer, load) {
   const { session, client_id: id } = answer;
   return [
-    panel('What keeps messages from it', null, findingList(answer.findings ?? [])),
+    panel('Delivery status', null, findingList(answer.findings ?? [])),
     session && backlog(session),
     session && panel('Session', actions(id, session, load), facts([
       ['Connection', session.owner ? badge('ok', `online on ${session.owner.node.name || nodeName(session.owner.node.id)}`) : badge('quiet', `offline${session.offline_s !== undefined ? ` for ${seconds(session.offline_s)}` : ''}`)],
@@ -141,8 +141,8 @@ function detail(answer, load) {
       session.ends_in_s !== undefined && ['Ends in', seconds(session.ends_in_s)],
       ['Home partition', `${answer.partition}${answer.leader ? `, led by ${answer.leader.name || nodeName(answer.leader.id)}` : ', without a leader'}`],
       ['Answer from', `${answer.read_from.name || nodeName(answer.read_from.id)}, up to log index ${count(answer.applied)}${answer.leading ? '' : ' (a follower, which may lag)'}`],
-      ['Unreleased QoS 2 from it', count(session.inbound)],
-      ['Publishes refused because of it', count(session.refused)],
+      ['Inbound QoS 2 awaiting PUBREL', count(session.inbound)],
+      ['Publishes refused by its full queue', count(session.refused)],
     ])),
     session && subscriptions(session),
   ];
@@ -159,10 +159,10 @@ function backlog({ queue, inflight, dropped }) {
     bar('Inflight', inflight.sent, inflight.window, count),
     facts([
       ['When the queue is full', queue.overflow],
-      ['Awaits PUBACK', count(inflight.awaiting_puback)],
-      ['Awaits PUBREC', count(inflight.awaiting_pubrec)],
-      ['Awaits PUBCOMP', count(inflight.awaiting_pubcomp)],
-      inflight.held > 0 && ['To be sent again', count(inflight.held)],
+      ['Awaiting PUBACK', count(inflight.awaiting_puback)],
+      ['Awaiting PUBREC', count(inflight.awaiting_pubrec)],
+      ['Awaiting PUBCOMP', count(inflight.awaiting_pubcomp)],
+      inflight.held > 0 && ['Awaiting retransmission', count(inflight.held)],
       inflight.oldest && ['Oldest unacknowledged', `packet ${inflight.oldest.packet_id}, QoS ${inflight.oldest.qos}${inflight.oldest.sent_before ? ', sent on an earlier connection' : ''}`],
       ['Dropped', dropped.length === 0 ? 'nothing' : dropped.map((/** @type {any} */ one) => `${count(one.count)} ${one.reason}`).join(', ')],
     ]));
@@ -195,7 +195,7 @@ function actions(id, session, load) {
   const kick = async () => {
     const answer = await confirmAction({
       title: `Disconnect ${id}?`,
-      text: [h('p', {}, `The connection of the client `, h('code', {}, id), ` is closed with the reason “administrative action”.`),
+      text: [h('p', {}, `The connection of the client `, h('code', {}, id), ` will be closed with the reason “administrative action”.`),
         h('p', {}, 'Its session stays as it is, and the client may connect again at once.')],
       label: `Disconnect ${id}`,
       act: () => api.kick(id),
@@ -206,9 +206,9 @@ function actions(id, session, load) {
   const purge = async () => {
     const answer = await confirmAction({
       title: `Purge the session of ${id}?`,
-      text: [h('p', {}, 'The session of the client ', h('code', {}, id), ' is removed for good:'),
-        h('ul', {}, h('li', {}, plural(session.subscription_count, 'subscription')), h('li', {}, `${plural(session.queue.messages, 'queued message')}, ${bytes(session.queue.bytes)}`), h('li', {}, `${plural(session.inflight.sent + session.inflight.held, 'unacknowledged message')}`), h('li', {}, 'its will, unpublished')),
-        h('p', {}, session.owner ? 'Its connection is closed first. ' : '', 'This cannot be undone.')],
+      text: [h('p', {}, 'The session of the client ', h('code', {}, id), ' will be deleted, along with:'),
+        h('ul', {}, h('li', {}, plural(session.subscription_count, 'subscription')), h('li', {}, `${plural(session.queue.messages, 'queued message')}, ${bytes(session.queue.bytes)}`), h('li', {}, `${plural(session.inflight.sent + session.inflight.held, 'unacknowledged message')}`)),
+        h('p', {}, session.owner ? 'Its connection is closed first. ' : '', 'Its will, if it has one, is published. This cannot be undone.')],
       label: `Purge ${id}`,
       tone: 'danger',
       act: () => api.purge(id),

@@ -27,14 +27,14 @@ export function open(root, rest, signal) {
   }));
   const plots = h('div', { class: 'plots' });
   const said = h('div');
-  root.append(h('div', { class: 'toolbar' }, field('Figures of', select)), said, plots);
+  root.append(h('div', { class: 'toolbar' }, field('Figures for', select)), said, plots);
   const draw = () => {
     const names = (figures.value?.nodes ?? []).map((node) => node.node ?? '');
     update(select, h('option', { value: '' }, 'the whole cluster'), names.map((name) => h('option', { value: name }, name)));
     select.value = chosen;
     select.disabled = points.length === 0;
     update(said, figures.error && problem(figures.error),
-      !figures.error && points.length < 2 && h('p', { class: 'busy' }, `The lines begin with the second answer; a point is taken every ${POLL_MS / 1000} s.`));
+      !figures.error && points.length < 2 && h('p', { class: 'busy' }, `The charts start at the second sample; one is taken every ${POLL_MS / 1000} s.`));
     if (points.length > 0) update(plots, allPlots(chosen));
   };
   figures.follow(signal, draw);
