@@ -1,5 +1,5 @@
-# Unit tests of quorate.rules.yml for promtool: each alert at rest, not before its time, firing for what is broken and for
-# nothing else, and resolved. n1 is broken from minute 10 on, n2 is well all the time.
+# Unit tests of quorate.rules.yml for promtool: each alert is quiet at first, waits for its duration, fires only for the
+# broken node, and resolves. n1 breaks at minute 10; n2 stays healthy.
 rule_files:
   - quorate.rules.yml
 

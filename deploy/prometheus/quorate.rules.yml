@@ -1,6 +1,6 @@
 # Alert rules for a Quorate cluster. They expect that its nodes are scraped by a job called "quorate", see
-# docs/operations/telemetry.md. What each alert means and what to do is in docs/operations/alerts.md, where its `runbook`
-# leads. severity: critical wants a person now, warning within the day.
+# docs/operations/telemetry.md. Each alert's `runbook` links to its section of docs/operations/alerts.md.
+# Severity: `critical` means act now; `warning` means act within the day.
 groups:
   - name: quorate-nodes
     rules:
@@ -11,7 +11,7 @@ groups:
           severity: critical
         annotations:
           summary: "Quorate node {{ $labels.instance }} is down"
-          description: "The node has not answered for a minute. The cluster goes on while a majority of the voters of each group is there, and cannot spare another node."
+          description: "The node has not answered for a minute. The cluster keeps running while each group has a majority of its voters, but may not survive another failure."
           runbook: docs/operations/alerts.md#quoratenodedown
       - alert: QuorateNodeDeclaredDown
         expr: max by (job) (quorate_cluster_nodes{state="down"}) > 0
@@ -20,15 +20,15 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $value }} nodes of the cluster were declared down"
-          description: "The cluster has given up the lease of a node and has not heard of it since. It may be one that is not scraped."
+          description: "A node's lease expired and the cluster has not heard from it since. Prometheus may not be scraping that node."
           runbook: docs/operations/alerts.md#quoratenodedeclareddown
       - alert: QuorateRestarting
         expr: changes(process_start_time_seconds{job="quorate"}[30m]) > 2
         labels:
           severity: warning
         annotations:
-          summary: "Quorate node {{ $labels.instance }} starts again and again"
-          description: "The process began {{ $value }} times within 30 minutes."
+          summary: "Quorate node {{ $labels.instance }} keeps restarting"
+          description: "The process started {{ $value }} times within 30 minutes."
           runbook: docs/operations/alerts.md#quoraterestarting
       - alert: QuorateWorkerStuck
         expr: quorate_worker_answers == 0
@@ -37,7 +37,7 @@ groups:
           severity: critical
         annotations:
           summary: "The worker of {{ $labels.instance }} does not answer"
-          description: "The process lives, but its worker has not answered questions for a minute: it serves nobody."
+          description: "The process is running, but its worker has not answered for a minute, so the node serves no clients."
           runbook: docs/operations/alerts.md#quorateworkerstuck
       - alert: QuorateNotReady
         expr: quorate_ready == 0 unless on (instance, job) quorate_draining == 1
@@ -55,7 +55,7 @@ groups:
           severity: warning
         annotations:
           summary: "Quorate node {{ $labels.instance }} has been draining for an hour"
-          description: "A drained node leads nothing and takes no clients. Either its work was forgotten, or something keeps it from getting empty."
+          description: "A drained node leads nothing and takes no clients. Either it was not undrained after maintenance, or the drain cannot finish."
           runbook: docs/operations/alerts.md#quoratedrainingtoolong
       - alert: QuorateVersionsMixed
         expr: count by (job) (count by (job, version) (quorate_build_info)) > 1
@@ -64,7 +64,7 @@ groups:
           severity: warning
         annotations:
           summary: "The nodes have run {{ $value }} versions for a day"
-          description: "A rolling upgrade was begun and not finished. Nodes of two versions work together, but what the new one brings waits until all have it."
+          description: "A rolling upgrade is unfinished. Two versions work together, but new features are unavailable until every node is upgraded."
           runbook: docs/operations/alerts.md#quorateversionsmixed
       - alert: QuorateClockOff
         expr: abs(timestamp(quorate_wall_time_seconds) - quorate_wall_time_seconds) > 2
@@ -73,7 +73,7 @@ groups:
           severity: warning
         annotations:
           summary: "The clock of {{ $labels.instance }} is {{ $value | humanizeDuration }} off"
-          description: "Compared with the clock of Prometheus. Certificates are judged by it, and logs of nodes cannot be put side by side."
+          description: "The node's clock differs from that of Prometheus. This affects certificate validation and makes logs hard to correlate."
           runbook: docs/operations/alerts.md#quorateclockoff
 
   - name: quorate-consensus
@@ -85,7 +85,7 @@ groups:
           severity: critical
         annotations:
           summary: "No node of the cluster holds a lease"
-          description: "Control has no quorum: nothing is acknowledged, anywhere. Clients wait or are refused."
+          description: "The control group has no quorum, so no node acknowledges anything. Clients wait or are refused."
           runbook: docs/operations/alerts.md#quoratenoquorum
       - alert: QuorateNodeFenced
         expr: quorate_lease_fenced == 1
@@ -94,7 +94,7 @@ groups:
           severity: critical
         annotations:
           summary: "Quorate node {{ $labels.instance }} holds no lease"
-          description: "The node is cut off from the quorum of control, or was declared dead: it acknowledges nothing."
+          description: "The node is cut off from the control group's quorum, or was declared dead: it acknowledges nothing."
           runbook: docs/operations/alerts.md#quoratenodefenced
       - alert: QuorateGroupWithoutLeader
         expr: sum by (job, group) (quorate_group_leader) == 0
@@ -103,15 +103,15 @@ groups:
           severity: critical
         annotations:
           summary: "Group {{ $labels.group }} has no leader"
-          description: "No node leads the group: publishes to its sessions, and their deliveries, wait. Group 0 is control."
+          description: "No node leads the group: publishes and deliveries to its sessions are stalled. Group 0 is control."
           runbook: docs/operations/alerts.md#quorategroupwithoutleader
       - alert: QuorateLeaseFlapping
         expr: increase(quorate_lease_lapses_total[10m]) > 3
         labels:
           severity: warning
         annotations:
-          summary: "The lease of {{ $labels.instance }} runs out again and again"
-          description: "{{ $value | humanize }} times in 10 minutes the node acknowledged nothing for a while, because its lease was not renewed in time."
+          summary: "The lease of {{ $labels.instance }} keeps expiring"
+          description: "The node paused acknowledgements {{ $value | humanize }} times in 10 minutes because its lease was not renewed in time."
           runbook: docs/operations/alerts.md#quorateleaseflapping
       - alert: QuoratePeerLinkDown
         expr: quorate_peers_up < on (job) group_left () (sum by (job) (up{job="quorate"}) - 1)
@@ -119,8 +119,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Quorate node {{ $labels.instance }} has links to {{ $value }} peers only"
-          description: "Other nodes are up, but this one has no link to each of them: the network between them, a certificate, or a node under load."
+          summary: "Quorate node {{ $labels.instance }} has links to only {{ $value }} peers"
+          description: "This node has no link to some of the running nodes. Check the network, the peer certificates and the load."
           runbook: docs/operations/alerts.md#quoratepeerlinkdown
       - alert: QuorateReplicaLagging
         expr: max by (job, instance) (quorate_group_replication_lag_entries) > 10000
@@ -129,7 +129,7 @@ groups:
           severity: warning
         annotations:
           summary: "A replica is {{ $value }} entries behind its leader {{ $labels.instance }}"
-          description: "If that is a voter, its group has less to spare than it seems. quorate_group_replication_lag_entries says which groups."
+          description: "If the replica is a voter, its group has less redundancy than it appears to. quorate_group_replication_lag_entries says which groups."
           runbook: docs/operations/alerts.md#quoratereplicalagging
       - alert: QuoratePlacementViolated
         expr: sum by (job) (quorate_placement_violations) > 0
@@ -137,7 +137,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value }} groups do not stand as they should"
+          summary: "{{ $value }} groups have misplaced replicas"
           description: "Their voters are too few, on lost nodes, or in fewer zones than the live nodes allow: the loss of one more node or zone may stop them."
           runbook: docs/operations/alerts.md#quorateplacementviolated
 
@@ -150,7 +150,7 @@ groups:
           severity: critical
         annotations:
           summary: "The disk of {{ $labels.instance }} is full"
-          description: "An append to the log waits for room. The node acknowledges nothing that needs its disk until there is."
+          description: "An append to the log is waiting for space. Until space is freed, the node acknowledges nothing that needs its disk."
           runbook: docs/operations/alerts.md#quoratelogwaitsforspace
       - alert: QuorateDiskLow
         expr: quorate_disk_free_bytes / quorate_disk_size_bytes < 0.15
@@ -159,7 +159,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $value | humanizePercentage }} of the disk of {{ $labels.instance }} is free"
-          description: "When it is full, the node stops acknowledging."
+          description: "When the disk is full, the node stops acknowledging."
           runbook: docs/operations/alerts.md#quoratedisklow
       - alert: QuorateDiskNearlyFull
         expr: quorate_disk_low == 1
@@ -167,8 +167,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} takes no messages in: its disk has little room"
-          description: "Fewer than storage.disk_soft_bytes are free. Publishers of this node are refused, or not read, until there is more."
+          summary: "{{ $labels.instance }} accepts no messages: its disk is nearly full"
+          description: "Free space is below storage.disk_soft_bytes. Publishers on this node are refused or paused until space is freed."
           runbook: docs/operations/alerts.md#quoratedisknearlyfull
       - alert: QuorateFsyncSlow
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(quorate_log_fsync_seconds_bucket[5m]))) > 0.1
@@ -177,7 +177,7 @@ groups:
           severity: warning
         annotations:
           summary: "Syncs take {{ $value | humanizeDuration }} on {{ $labels.instance }}"
-          description: "One in a hundred syncs of the log takes longer than 100 ms. Every acknowledgement waits for a sync on a majority; a lease of 700 ms is at risk when they get much slower."
+          description: "The 99th percentile of log sync time is above 100 ms. Every acknowledgement waits for a sync on a majority; much slower syncs put the 700 ms lease at risk."
           runbook: docs/operations/alerts.md#quoratefsyncslow
       - alert: QuoratePublishSlow
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(quorate_publish_seconds_bucket[5m]))) > 0.5
@@ -186,7 +186,7 @@ groups:
           severity: warning
         annotations:
           summary: "Publishes take {{ $value | humanizeDuration }} on {{ $labels.instance }}"
-          description: "One in a hundred durable publishes waits longer than 500 ms for its commit."
+          description: "The 99th percentile of commit latency for durable publishes is above 500 ms."
           runbook: docs/operations/alerts.md#quoratepublishslow
       - alert: QuorateMessagesDropped
         expr: sum by (job, instance, reason) (rate(quorate_messages_dropped_total{reason!~"message_expired|session_ended|clean_start"}[5m])) > 0
@@ -194,8 +194,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} drops messages: {{ $labels.reason }}"
-          description: "{{ $value | humanize }} messages a second were dropped for a limit. Those that expired, or whose session ended, are not in it."
+          summary: "{{ $labels.instance }} is dropping messages: {{ $labels.reason }}"
+          description: "{{ $value | humanize }} messages per second were dropped at a limit. This excludes expired messages and ended sessions."
           runbook: docs/operations/alerts.md#quoratemessagesdropped
 
   - name: quorate-clients
@@ -206,8 +206,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} refuses {{ $value | humanize }} connections a second"
-          description: "Closed at a limit of the listener, or refused at CONNECT. The label reason of quorate_connections_refused_total and quorate_connects_refused_total says why."
+          summary: "{{ $labels.instance }} is refusing {{ $value | humanize }} connections per second"
+          description: "Connections are refused at a listener limit or at CONNECT. The reason label of quorate_connections_refused_total and quorate_connects_refused_total says why."
           runbook: docs/operations/alerts.md#quorateconnectionsrefused
       - alert: QuorateCertificateExpiresSoon
         expr: quorate_certificate_expiry_timestamp_seconds{listener!="peer"} - time() < 14 * 86400
@@ -216,7 +216,7 @@ groups:
           severity: warning
         annotations:
           summary: "The certificate of {{ $labels.listener }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          description: "From then on clients do not accept it."
+          description: "Clients will reject the certificate once it expires."
           runbook: docs/operations/alerts.md#quoratecertificateexpiressoon
       - alert: QuoratePeerCertificateExpiresSoon
         expr: quorate_certificate_expiry_timestamp_seconds{listener="peer"} - time() < 30 * 86400
@@ -225,7 +225,7 @@ groups:
           severity: warning
         annotations:
           summary: "The certificate of {{ $labels.instance }} for links between nodes expires in {{ $value | humanizeDuration }}"
-          description: "From then on no link that breaks comes back: after two restarts the cluster may have no quorum."
+          description: "Once the certificate expires, broken links cannot reconnect: after two restarts the cluster may have no quorum."
           runbook: docs/operations/alerts.md#quoratepeercertificateexpiressoon
       - alert: QuorateCertificateUnusable
         expr: increase(quorate_certificate_reloads_total{result="kept"}[1h]) > 0
@@ -245,7 +245,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} would not start again with its configuration"
-          description: "The file on disk has been wrong for five minutes. The node runs by what it read before."
+          description: "The file on disk has been invalid for five minutes. The node still uses the last valid configuration."
           runbook: docs/operations/alerts.md#quorateconfigurationbroken
       - alert: QuorateBackupOld
         expr: time() - (max by (job) (quorate_backup_last_timestamp_seconds) > 0) > 2 * 86400
@@ -254,7 +254,7 @@ groups:
           severity: warning
         annotations:
           summary: "The last backup of {{ $labels.job }} is {{ $value | humanizeDuration }} old"
-          description: "No node has given a whole backup since."
+          description: "No node has completed a backup since then."
           runbook: docs/operations/alerts.md#quoratebackupold
       - alert: QuorateRetainedGrowing
         expr: min by (job) (delta(quorate_retained_messages[1h])) > 5000
@@ -263,7 +263,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.job }} retains {{ $value | humanize }} more topics than an hour ago"
-          description: "They stay until they are deleted, and new subscribers to a wildcard get all of them."
+          description: "Retained messages stay until they are deleted, and new subscribers to a wildcard get all of them."
           runbook: docs/operations/alerts.md#quorateretainedgrowing
 
   - name: quorate-process
@@ -274,8 +274,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} takes {{ $value | humanizePercentage }} of its memory"
-          description: "Beyond its limit the system ends the process."
+          summary: "{{ $labels.instance }} is using {{ $value | humanizePercentage }} of its memory"
+          description: "The kernel kills the process if it exceeds its limit."
           runbook: docs/operations/alerts.md#quoratememoryhigh
       - alert: QuorateMemoryNearlyFull
         expr: quorate_memory_pressure == 2
@@ -283,8 +283,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} refuses clients and messages: its memory is nearly full"
-          description: "More than 90 % of what it may take is in use. It takes them again by itself below 85 %."
+          summary: "{{ $labels.instance }} is refusing clients and messages: its memory is nearly full"
+          description: "More than 90 % of the memory budget is in use. The node resumes automatically below 85 %."
           runbook: docs/operations/alerts.md#quoratememorynearlyfull
       - alert: QuorateFilesHigh
         expr: process_open_fds{job="quorate"} / process_max_fds{job="quorate"} > 0.8
@@ -292,6 +292,6 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its files open"
-          description: "Each connection is an open file. Without any left, new connections wait in the system's queue."
+          summary: "{{ $labels.instance }} is using {{ $value | humanizePercentage }} of its file descriptors"
+          description: "Each connection needs a file descriptor. When none are left, new connections wait in the kernel's queue."
           runbook: docs/operations/alerts.md#quoratefileshigh
