@@ -9,16 +9,16 @@ use utoipa::ToSchema;
 
 use crate::why::Diagnosis;
 
-/// Answer of `GET /v1/cluster/state`.
+/// Response to `GET /v1/cluster/state`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ClusterState {
     /// Name from the configuration.
     pub cluster_name: String,
-    /// Identity made at bootstrap, as text. Never reused.
+    /// Identity created at bootstrap, as text. Never reused.
     pub cluster_id: String,
-    /// Id of the node that answers.
+    /// Id of the answering node.
     pub node_id: u64,
-    /// Name of the node that answers.
+    /// Name of the answering node.
     pub node_name: String,
     /// Version of the program that answers.
     pub version: String,
@@ -28,13 +28,13 @@ pub struct ClusterState {
     pub groups: Vec<GroupStatus>,
     /// Sums over the partitions that the answering node knows.
     pub totals: Totals,
-    /// Level in use: what the cluster writes, programs of this level and above can read.
+    /// Cluster level in use. Programs that support this level can read everything the cluster writes.
     #[serde(default)]
     pub level: u32,
-    /// Where replicas are not as they should be, and why. Empty when all are.
+    /// Groups whose replicas are misplaced, with the reasons.
     #[serde(default)]
     pub placement_violations: Vec<PlacementViolation>,
-    /// What is wrong, one finding for each cause, as `GET /v1/why` says it of the answering node. Empty when nothing is.
+    /// Problems of the answering node, one per cause, as in `GET /v1/why`. Empty when there are none.
     #[serde(default)]
     pub findings: Vec<Diagnosis>,
 }
@@ -44,7 +44,7 @@ pub struct ClusterState {
 pub struct PlacementViolation {
     /// Group.
     pub group: u32,
-    /// What is wrong, and what it would need.
+    /// The violation and its remedy.
     pub text: String,
 }
 
@@ -70,26 +70,26 @@ pub struct NodeStatus {
     /// Zone label; absent when it has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,
-    /// What an operator wants of it.
+    /// The duty that an operator has assigned to the node.
     #[serde(default)]
     pub duty: crate::duty::Duty,
-    /// It is taken out of service.
+    /// The node is out of service.
     #[serde(default)]
     pub draining: bool,
-    /// What control says of it.
+    /// The node's state according to the control group.
     pub state: NodeState,
-    /// Whether the answering node has a link to it; `None` for that node itself. Without a quorum, control counts nodes as running that are
-    /// gone.
+    /// Whether the answering node has a link to it; `None` for that node itself. Without a quorum, control still
+    /// reports lost nodes as running.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub linked: Option<bool>,
     /// Current run of the node: grows at each start.
     pub incarnation: u64,
-    /// Milliseconds left of its lease from control; `None` when it holds none or the answering node cannot tell.
+    /// Milliseconds left on its lease from control; `None` when it holds none or the answering node cannot tell.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lease_ms: Option<u64>,
-    /// It fenced itself: it acknowledges nothing until it has renewed its lease.
+    /// The node has fenced itself: it acknowledges nothing until it has renewed its lease.
     pub fenced: bool,
-    /// Whether it takes clients, for other nodes as they said last; `None` when the answering node cannot tell.
+    /// Whether the node accepts clients, as last reported; `None` when the answering node cannot tell.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ready: Option<bool>,
     /// Client connections it holds; `None` when the answering node cannot tell.
@@ -154,7 +154,7 @@ pub struct GroupStatus {
     pub inflight: u64,
 }
 
-/// What a group is for.
+/// The purpose of a group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum GroupKind {
@@ -174,7 +174,7 @@ pub enum GroupState {
     /// Follows a leader.
     #[default]
     Follower,
-    /// Asks for votes, or for the promise of votes.
+    /// Requests votes or pre-votes.
     Candidate,
     /// Receives the log without a vote.
     Learner,
@@ -182,7 +182,7 @@ pub enum GroupState {
     Absent,
 }
 
-/// How far one replica of a group has come, as its leader knows it.
+/// Progress of one replica, as known to its leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ReplicaStatus {
     /// Node id.
@@ -191,9 +191,9 @@ pub struct ReplicaStatus {
     pub matched: u64,
     /// Entries behind the leader's committed index.
     pub lag: u64,
-    /// A snapshot is on its way to it.
+    /// The replica is receiving a snapshot.
     pub snapshot: bool,
-    /// It answered lately.
+    /// The replica answered recently.
     pub active: bool,
 }
 

@@ -6,29 +6,29 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// What an operator wants of a node.
+/// The duty that an operator assigns to a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Duty {
-    /// Everything.
+    /// Full service.
     #[default]
     Full,
-    /// Everything but leading groups.
+    /// Serves clients but leads no groups.
     Follow,
-    /// To be taken out of service.
+    /// Out of service.
     Drain,
 }
 
-/// Answer of `GET` and `DELETE /v1/nodes/{name}/drain`.
+/// Response to `GET` and `DELETE /v1/nodes/{name}/drain`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DrainState {
     /// Node name.
     pub node: String,
-    /// What an operator wants of it.
+    /// The duty that an operator has assigned to the node.
     pub duty: Duty,
-    /// It is taken out of service.
+    /// The node is out of service.
     pub draining: bool,
-    /// Seconds for which client connections may stay, counted from when the node heard of it.
+    /// Grace period for client connections in seconds, from when the node learned of the drain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grace_s: Option<u32>,
     /// Milliseconds since the duty changed.
@@ -38,7 +38,7 @@ pub struct DrainState {
     pub connections: Option<u64>,
     /// Groups that it leads.
     pub leads: Vec<u32>,
-    /// Nothing rests on it: no client connection, no leadership. `None` when another node answers.
+    /// The node has no client connections and leads no group. `None` when another node answers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quiescent: Option<bool>,
 }
@@ -47,38 +47,38 @@ pub struct DrainState {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DrainRequest {
-    /// Change nothing; say what would happen.
+    /// Report the plan without changing anything.
     #[serde(default)]
     pub dry_run: bool,
-    /// Seconds for which client connections may stay; at most 3600.
+    /// Grace period for client connections in seconds; at most 3600.
     #[serde(default)]
     pub grace_s: u32,
 }
 
-/// Answer of `POST /v1/nodes/{name}/drain`.
+/// Response to `POST /v1/nodes/{name}/drain`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DrainAnswer {
     /// Node name.
     pub node: String,
-    /// It is taken out of service now.
+    /// The node is now out of service.
     pub draining: bool,
     /// Nothing was changed.
     pub dry_run: bool,
-    /// What taking it out of service does, as things are now.
+    /// The effects of draining the node now.
     pub would: DrainPlan,
-    /// Why it cannot be taken out of service; empty when it can.
+    /// Reasons why the node cannot be drained; empty when it can.
     pub blockers: Vec<Blocker>,
 }
 
-/// What taking a node out of service does.
+/// The effects of draining a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DrainPlan {
-    /// Client connections that have to go elsewhere; `None` when another node answers.
+    /// Client connections that must move to another node; `None` when another node answers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub connections: Option<u64>,
     /// Groups that it leads.
     pub leads: Vec<u32>,
-    /// Who leads them afterwards.
+    /// The new leaders of those groups.
     pub targets: Vec<Handover>,
 }
 
@@ -87,18 +87,18 @@ pub struct DrainPlan {
 pub struct Handover {
     /// Group.
     pub group: u32,
-    /// Node name; `None` when nobody can.
+    /// Node name; `None` when no other node can lead the group.
     pub to: Option<String>,
 }
 
-/// Something that stands in the way.
+/// A condition that prevents an operation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Blocker {
     /// Short stable name in snake_case.
     pub code: String,
-    /// What stands in the way.
+    /// Description of the condition.
     pub message: String,
-    /// What to do about it.
+    /// Suggested action.
     pub hint: String,
 }
 
@@ -106,21 +106,21 @@ pub struct Blocker {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TransferRequest {
-    /// Change nothing; say what would happen.
+    /// Report the plan without changing anything.
     #[serde(default)]
     pub dry_run: bool,
 }
 
-/// Answer of `POST /v1/nodes/{name}/transfer`: given when the node leads nothing, or when the time was over.
+/// Response to `POST /v1/nodes/{name}/transfer`: sent when the node leads no group, or on timeout.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TransferAnswer {
     /// Node name.
     pub node: String,
     /// Nothing was changed.
     pub dry_run: bool,
-    /// Groups that it led, and who leads them now, or would.
+    /// Groups that moved, or would move in a dry run, with their new leaders.
     pub moved: Vec<Handover>,
-    /// Groups that it leads still, and why.
+    /// Groups that the node still leads, with the reasons.
     pub left: Vec<LeftGroup>,
 }
 
@@ -129,30 +129,30 @@ pub struct TransferAnswer {
 pub struct LeftGroup {
     /// Group.
     pub group: u32,
-    /// Why.
+    /// The reason why leadership did not move.
     pub reason: String,
 }
 
-/// Answer of `GET /v1/cluster/level` and `POST /v1/cluster/finalize`.
+/// Response to `GET /v1/cluster/level` and `POST /v1/cluster/finalize`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LevelState {
     /// Level in use.
     pub level: u32,
-    /// What the nodes' programs speak.
+    /// The highest level that each node supports.
     pub supported: Vec<NodeLevel>,
-    /// A higher level can be put into use.
+    /// The level can be raised.
     pub can_finalize: bool,
-    /// Why not; empty when it can.
+    /// Reasons why the level cannot be raised; empty when it can.
     pub blockers: Vec<Blocker>,
 }
 
-/// What the program of a node speaks.
+/// The level that a node's program supports.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeLevel {
     /// Node name.
     pub node: String,
     /// Version of its program.
     pub version: String,
-    /// Highest level that it speaks.
+    /// Highest supported level.
     pub level: u32,
 }

@@ -1,4 +1,4 @@
-//! `GET /v1/events`: what happened lately on a node.
+//! `GET /v1/events`: recent events on a node.
 //!
 //! Owns: the page of events. Does not: list the kinds; see docs/operations/observe.md.
 //! Limits: a node keeps its last 1,024 events, a page has at most 1,000.
@@ -6,35 +6,35 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Answer of `GET /v1/events`.
+/// Response to `GET /v1/events`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct EventPage {
-    /// In the order in which they happened.
+    /// Events, oldest first.
     pub events: Vec<Event>,
-    /// Give this as `after` to read on. Always there: later events come behind it.
+    /// Pass this as `after` to continue. Always present, because more events may follow.
     pub next: u64,
-    /// Events after the one asked for that the node has no longer.
+    /// Number of events since `after` that the node no longer has.
     pub missed: u64,
 }
 
-/// Something that happened on the node that answers.
+/// Something that happened on the answering node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Event {
-    /// Its number; later ones are greater, over restarts too.
+    /// Sequence number; increases across restarts too.
     pub seq: u64,
-    /// When, in Unix milliseconds.
+    /// Unix time in milliseconds.
     pub at_ms: u64,
     /// Short stable name in snake_case, such as `lease_lost`.
     pub kind: String,
-    /// Name of the other node that it is about.
+    /// Name of the other node involved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
-    /// The group that it is about.
+    /// The group involved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub group: Option<u32>,
-    /// The client that it is about.
+    /// The client involved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_id: Option<String>,
-    /// In a sentence.
+    /// A description for people.
     pub text: String,
 }

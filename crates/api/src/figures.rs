@@ -1,20 +1,20 @@
-//! `GET /v1/figures`: how much goes through each node, for dashboards.
+//! `GET /v1/figures`: the traffic of each node, for dashboards.
 //!
 //! Owns: the figures and their units. Does not: keep a history.
-//! Invariants: those of other nodes are the newest that they told; what is not known is left out. The total is the sum
+//! Invariants: figures of other nodes are the latest they reported; unknown values are omitted. The total is the sum
 //! over the nodes that are in the answer, and the highest of their latencies.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Answer of `GET /v1/figures`.
+/// Response to `GET /v1/figures`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct FigurePage {
-    /// When, in Unix milliseconds.
+    /// Unix time in milliseconds.
     pub at_ms: u64,
-    /// By node, ordered by name; nodes that were not heard of lately are not there.
+    /// Figures by node, ordered by name. Nodes that have not reported recently are omitted.
     pub nodes: Vec<NodeFigures>,
-    /// Of all of them.
+    /// Totals over these nodes.
     pub total: Figures,
 }
 
@@ -23,14 +23,14 @@ pub struct FigurePage {
 pub struct NodeFigures {
     /// Its name.
     pub node: String,
-    /// How long ago it told them, in milliseconds; 0 for the node that answers.
+    /// Age of the figures in milliseconds; 0 for the answering node.
     pub age_ms: u64,
     /// The figures.
     #[serde(flatten)]
     pub figures: Figures,
 }
 
-/// What goes through, and what is there. Rates are averages over some seconds.
+/// Traffic and stored data. Rates are averaged over a few seconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Figures {
     /// Client connections.
@@ -45,13 +45,13 @@ pub struct Figures {
     pub bytes_in_per_s: f64,
     /// Bytes to clients.
     pub bytes_out_per_s: f64,
-    /// Half of the publishes of QoS 1 and 2 were committed within this time; absent when there were none.
+    /// Median commit latency of QoS 1 and 2 publishes; absent when there were none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub publish_latency_p50_us: Option<u64>,
-    /// 99 of 100 were.
+    /// 99th percentile of the same latency.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub publish_latency_p99_us: Option<u64>,
-    /// Messages that wait in sessions of the node's groups.
+    /// Messages queued in sessions of the node's groups.
     pub queued_messages: u64,
     /// Retained messages of the node's groups.
     pub retained: u64,

@@ -1,9 +1,9 @@
-//! `/v1/cluster/limits`: the limits of each session, alike in the whole cluster.
+//! `/v1/cluster/limits`: the per-session limits, which apply across the cluster.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Answer of `GET` and `POST /v1/cluster/limits`: what is in force.
+/// Response to `GET` and `POST /v1/cluster/limits`: the current limits.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SessionLimits {
     /// Longest session expiry in seconds.
@@ -16,6 +16,6 @@ pub struct SessionLimits {
     pub inflight_max: u16,
     /// Subscriptions.
     pub subscriptions_max: u64,
-    /// What becomes of a message for a full queue: `drop-oldest`, `drop-newest` or `reject-publisher`.
+    /// Policy for a full queue: `drop-oldest`, `drop-newest` or `reject-publisher`.
     pub overflow: String,
 }

@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Answer of `GET /v1/listeners`.
+/// Response to `GET /v1/listeners`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ListenerList {
     /// Name of the node.
@@ -22,6 +22,6 @@ pub struct ListenerAddress {
     pub name: String,
     /// `tcp`, `tls`, `websocket` or `websocket-tls`.
     pub kind: String,
-    /// `host:port` as bound, so that the host may be unspecified, or `unix:PATH`.
+    /// `host:port` as bound (the host may be a wildcard address), or `unix:PATH`.
     pub address: String,
 }

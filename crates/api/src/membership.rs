@@ -1,4 +1,4 @@
-//! Members that come and go for good, and replicas on their way.
+//! Cluster members, their removal, and replica moves.
 //!
 //! Owns: bodies of `/v1/cluster/membership` and `/v1/nodes/{name}/remove`. Does not: decide.
 //! Limits: one entry per node and per group.
@@ -9,20 +9,20 @@ use utoipa::ToSchema;
 use crate::cluster::NodeState;
 use crate::duty::Blocker;
 
-/// Answer of `GET /v1/cluster/membership`: what control knows, as far as the answering node has it.
+/// Response to `GET /v1/cluster/membership`: the answering node's view of the control group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Membership {
     /// Cluster name.
     pub cluster: String,
     /// Partitions of the cluster.
     pub partitions: u32,
-    /// Voters that each partition is to have, when there are as many nodes.
+    /// Target number of voters per partition, given enough nodes.
     pub replication: u32,
-    /// Members, in order of their identities.
+    /// Members, ordered by id.
     pub members: Vec<Member>,
-    /// Groups whose members are not those that they are to have.
+    /// Groups whose members differ from their target placement.
     pub moving: Vec<MovingGroup>,
-    /// Nobody is on the way out, nothing is on the way, and nothing is to be moved.
+    /// No removal or replica move is pending or in progress.
     pub settled: bool,
 }
 
@@ -33,7 +33,7 @@ pub struct Member {
     pub id: u64,
     /// Name.
     pub name: String,
-    /// What control says of it.
+    /// The node's state according to the control group.
     pub state: NodeState,
     /// Zone label; absent when it has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -41,38 +41,38 @@ pub struct Member {
     /// Address that peers dial; absent on a single node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peer: Option<String>,
-    /// Partitions that are to have a replica on it.
+    /// Partitions with a replica assigned to the node.
     pub placed: u32,
-    /// Groups, control among them, that it is a member of still or already, as their leaders told.
+    /// Groups, including control, whose leaders currently report the node as a member.
     pub member_of: u32,
-    /// An operator wants it gone.
+    /// The node's pending removal, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub removal: Option<Removal>,
-    /// Why it cannot be removed now; absent when it can, or is being removed.
+    /// The reason why the node cannot be removed now; absent when it can, or is being removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub blocker: Option<Blocker>,
 }
 
-/// An operator wants a node gone.
+/// A removal requested by an operator.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Removal {
-    /// Milliseconds since they said so.
+    /// Milliseconds since the request.
     pub since_ms: u64,
-    /// The node that is awaited before it begins; absent when it has begun.
+    /// The node that must join before the removal starts; absent once it has started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub successor: Option<String>,
 }
 
-/// A group on its way to other nodes.
+/// A group that is moving to other nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MovingGroup {
     /// Group; 0 is control.
     pub group: u32,
-    /// Names of those that vote; empty when its leader has not said so since it was placed anew.
+    /// Names of the voters; empty when the leader has not reported since the placement changed.
     pub voters: Vec<String>,
-    /// Names of those that receive the log, to vote later.
+    /// Names of the learners, which receive the log and will vote later.
     pub learners: Vec<String>,
-    /// Names of those that are to vote.
+    /// Names of the target voters.
     pub wanted: Vec<String>,
 }
 
@@ -80,15 +80,15 @@ pub struct MovingGroup {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RemoveRequest {
-    /// Change nothing; say whether it may be done.
+    /// Check whether the removal is allowed, without changing anything.
     #[serde(default)]
     pub dry_run: bool,
-    /// Name of the node that is to come for it; it is awaited first.
+    /// Name of the replacement node. The removal waits until it has joined.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub successor: Option<String>,
 }
 
-/// Answer of `POST` and `DELETE /v1/nodes/{name}/remove`.
+/// Response to `POST` and `DELETE /v1/nodes/{name}/remove`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RemoveAnswer {
     /// Node name.
@@ -97,11 +97,11 @@ pub struct RemoveAnswer {
     pub id: u64,
     /// Nothing was changed.
     pub dry_run: bool,
-    /// It is to go.
+    /// The node is marked for removal.
     pub leaving: bool,
     /// Partitions that have a replica on it.
     pub placed: u32,
-    /// Why it may not go; only for a dry run.
+    /// Reasons why the node cannot be removed; only in a dry run.
     #[serde(default)]
     pub blockers: Vec<Blocker>,
 }

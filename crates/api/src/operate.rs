@@ -1,4 +1,4 @@
-//! `/v1/log-level` and `POST /v1/reload`: what an operator changes while a node runs.
+//! `/v1/log-level` and `POST /v1/reload`: changes to a running node.
 //!
 //! Owns: the bodies. Does not: know which keys may change; docs/configuration.md does.
 
@@ -7,12 +7,12 @@ use utoipa::ToSchema;
 
 use crate::error::ErrorDetail;
 
-/// Answer of `GET` and `PUT /v1/log-level`.
+/// Response to `GET` and `PUT /v1/log-level`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LogLevel {
-    /// What is logged now: a level, or a filter such as `info,quorate_node=debug`.
+    /// The current setting: a level, or a filter such as `info,quorate_node=debug`.
     pub filter: String,
-    /// Seconds until the filter before it is in force again; absent when it stays.
+    /// Seconds until the previous filter is restored; absent when the change has no time limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seconds: Option<u64>,
 }
@@ -23,24 +23,24 @@ pub struct LogLevel {
 pub struct LogLevelChange {
     /// A level, or a filter.
     pub filter: String,
-    /// Only for so many seconds, at most a day.
+    /// Duration of the change in seconds, at most a day.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seconds: Option<u64>,
 }
 
-/// Answer of `POST /v1/reload`: status 200, or 422 when the configuration cannot be used and nothing has changed.
+/// Response to `POST /v1/reload`: status 200, or 422 when the configuration cannot be used and nothing has changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Reload {
-    /// Keys that count from now on; certificates, which are read again each time, as `listeners.NAME.certificate`.
+    /// Keys that took effect. Certificates are always reloaded, and appear as `listeners.NAME.certificate`.
     pub applied: Vec<String>,
-    /// Keys that differ from what is in force and count at the next start.
+    /// Changed keys that take effect at the next start.
     pub needs_restart: Vec<String>,
-    /// Keys that differ from what the cluster began with, which stays in force.
+    /// Changed keys that are ignored, because the cluster keeps its initial values.
     #[serde(default)]
     pub without_effect: Vec<String>,
-    /// Everything that is wrong; nothing was applied then.
+    /// All configuration errors. If there are any, nothing was applied.
     pub errors: Vec<String>,
-    /// As in every refusal; absent when there are no errors.
+    /// The standard error detail; absent when there are no errors.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<ErrorDetail>,
 }

@@ -1,26 +1,25 @@
 //! `GET /v1/queues` and `GET /v1/slow-consumers`: where messages wait, and for whom.
 //!
-//! Owns: the longest queues and the slowest consumers of the cluster. Does not: name what waits.
+//! Owns: the longest queues and the slowest consumers of the cluster. Does not: list the queued messages.
 //! Limits: at most 100 of each.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Answer of `GET /v1/queues`.
+/// Response to `GET /v1/queues`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LongestQueues {
     /// Longest first. Sessions with nothing queued are left out.
     pub queues: Vec<QueueLength>,
-    /// Groups that nobody could be asked about: what they have is missing here.
+    /// Groups that could not be reached; their data is omitted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub incomplete_groups: Vec<u32>,
-    /// Every node that was asked looked at all it has. Not so when there is too much for the time of an answer, or when a
-    /// node did not answer.
+    /// False when a node did not answer, or could not scan all its data in time.
     #[serde(default)]
     pub complete: bool,
 }
 
-/// The queue of a durable session: what waits for room in the client's window.
+/// The queue of a durable session: messages waiting for space in the client's window.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct QueueLength {
     /// Client identifier.
@@ -29,7 +28,7 @@ pub struct QueueLength {
     pub messages: u64,
     /// Queued bytes.
     pub bytes: u64,
-    /// How long ago the message that has waited for longest was taken in; null when that is not known.
+    /// Age of the oldest queued message; null when unknown.
     #[serde(default)]
     pub oldest_ms: Option<u64>,
     /// The session has a connection.
@@ -39,21 +38,20 @@ pub struct QueueLength {
     pub node: Option<String>,
 }
 
-/// Answer of `GET /v1/slow-consumers`.
+/// Response to `GET /v1/slow-consumers`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SlowConsumers {
-    /// Those for which most waits first.
+    /// Largest backlog first.
     pub consumers: Vec<SlowConsumer>,
-    /// Groups that nobody could be asked about: what they have is missing here.
+    /// Groups that could not be reached; their data is omitted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub incomplete_groups: Vec<u32>,
-    /// Every node that was asked looked at all it has. Not so when there is too much for the time of an answer, or when a
-    /// node did not answer.
+    /// False when a node did not answer, or could not scan all its data in time.
     #[serde(default)]
     pub complete: bool,
 }
 
-/// A connected client that has not acknowledged, or not taken, what is for it.
+/// A connected client that is behind in reading or acknowledging its messages.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SlowConsumer {
     /// Client identifier.
@@ -61,16 +59,16 @@ pub struct SlowConsumer {
     /// Name of its node.
     #[serde(default)]
     pub node: Option<String>,
-    /// Messages sent and not acknowledged; null for a transient session, whose connection alone knows.
+    /// Messages sent and not acknowledged; null for a transient session, where only the connection tracks them.
     #[serde(default)]
     pub inflight: Option<u64>,
-    /// Most of them.
+    /// Maximum number of unacknowledged messages.
     pub inflight_max: u16,
-    /// Messages that wait to be sent.
+    /// Messages waiting to be sent.
     pub queued: u64,
-    /// How long ago the oldest unacknowledged message was taken in; null when that is not known.
+    /// Age of the oldest unacknowledged message; null when unknown.
     #[serde(default)]
     pub oldest_unacked_ms: Option<u64>,
-    /// Messages dropped: of a durable session since it began, of a transient one since it connected.
+    /// Messages dropped since the session began (durable) or connected (transient).
     pub dropped: u64,
 }

@@ -7,12 +7,12 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Answer of `GET /readyz`: status 200 when ready, else 503, with the same body.
+/// Response to `GET /readyz`: status 200 when ready, else 503, with the same body.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Readiness {
     /// Every clause is ok.
     pub ready: bool,
-    /// All clauses, those that failed too.
+    /// All clauses, whether they hold or not.
     pub clauses: Vec<Clause>,
 }
 
@@ -23,7 +23,7 @@ pub struct Clause {
     pub name: String,
     /// The condition holds.
     pub ok: bool,
-    /// What is missing, in a sentence; empty when the condition holds.
+    /// The reason for the failure; empty when the condition holds.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,
 }

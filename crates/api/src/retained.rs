@@ -6,15 +6,15 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Answer of `GET /v1/retained`. A page may have fewer messages than were asked for and still not be the last.
+/// Response to `GET /v1/retained`. A page may have fewer messages than requested and still not be the last.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RetainedPage {
     /// In byte order of topics.
     pub messages: Vec<RetainedSummary>,
-    /// What to give as `after` for the next page; null at the end.
+    /// Pass this as `after` for the next page; null at the end.
     #[serde(default)]
     pub next: Option<String>,
-    /// Groups that nobody could be asked about: what they have is missing here.
+    /// Groups that could not be reached; their data is omitted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub incomplete_groups: Vec<u32>,
 }
@@ -31,25 +31,25 @@ pub struct RetainedSummary {
     /// Seconds until it expires; null for never.
     #[serde(default)]
     pub expiry_s: Option<u32>,
-    /// Seconds since it was published; absent when the node with the replica does not tell.
+    /// Seconds since it was published; absent when the node with the replica does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub age_s: Option<u64>,
 }
 
-/// Answer of `DELETE /v1/retained`.
+/// Response to `DELETE /v1/retained`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RetainedDeletedPage {
-    /// Retained messages that are deleted on a quorum.
+    /// Number of retained messages deleted on a quorum.
     pub deleted: u64,
-    /// What to give as `after` to go on; null at the end.
+    /// Pass this as `after` for the next page; null at the end.
     #[serde(default)]
     pub next: Option<String>,
-    /// Groups that nobody could be asked about: what they have is left.
+    /// Groups that could not be reached; their messages were not deleted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub incomplete_groups: Vec<u32>,
 }
 
-/// Answer of `GET /v1/retained/message`.
+/// Response to `GET /v1/retained/message`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RetainedMessage {
     /// Topic.
@@ -70,11 +70,11 @@ pub struct RetainedMessage {
     pub expiry_s: Option<u32>,
 }
 
-/// Answer of `DELETE /v1/retained/message`.
+/// Response to `DELETE /v1/retained/message`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RetainedDeleted {
     /// Topic.
     pub topic: String,
-    /// There was a message just before.
+    /// The topic had a retained message.
     pub existed: bool,
 }

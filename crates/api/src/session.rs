@@ -7,7 +7,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Answer of `GET /v1/sessions/{client_id}`, also for a client identifier without a session.
+/// Response to `GET /v1/sessions/{client_id}`, also for a client identifier without a session.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SessionExplanation {
     /// The client identifier.
@@ -19,7 +19,7 @@ pub struct SessionExplanation {
     pub leader: Option<SessionNode>,
     /// The node whose replica was read.
     pub read_from: SessionNode,
-    /// That replica leads: the answer is the newest there is.
+    /// That replica is the leader, so the answer is current.
     pub leading: bool,
     /// The answer holds up to this log index of the partition.
     pub applied: u64,
@@ -28,7 +28,7 @@ pub struct SessionExplanation {
     /// The session; absent when the client identifier has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub session: Option<SessionState>,
-    /// What keeps messages from the client, or kept them, most important first.
+    /// Conditions that block or have blocked delivery, most important first.
     pub findings: Vec<Finding>,
 }
 
@@ -44,12 +44,12 @@ pub struct SessionNode {
     pub admin: Option<String>,
 }
 
-/// Something that decides about deliveries to the client.
+/// A condition that affects delivery to the client.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Finding {
     /// Short stable name in snake_case, such as `window_full`.
     pub name: String,
-    /// What it means, in a sentence.
+    /// A description for people.
     pub text: String,
 }
 
@@ -62,13 +62,13 @@ pub struct SessionState {
     pub epoch: u64,
     /// Principal that it belongs to; empty when anonymous.
     pub principal: String,
-    /// It outlives its connection. A transient session has its subscriptions and messages on the connection's node,
-    /// and they are not shown.
+    /// The session outlives its connection. A transient session keeps its subscriptions and messages on the
+    /// connection's node; they are not shown.
     pub durable: bool,
     /// The connection that holds it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<SessionOwner>,
-    /// For how many seconds it has had no connection.
+    /// Seconds since its last connection ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub offline_s: Option<u64>,
     /// Session expiry in seconds: 0 ends it with its connection; absent for never.
@@ -79,9 +79,9 @@ pub struct SessionState {
     pub ends_in_s: Option<u64>,
     /// Number of subscriptions.
     pub subscription_count: u64,
-    /// The first of them, in byte order of the filters.
+    /// The first subscriptions, in byte order of their filters.
     pub subscriptions: Vec<SubscriptionState>,
-    /// Messages that wait for room in the window.
+    /// Messages waiting for space in the window.
     pub queue: QueueState,
     /// Messages sent and not acknowledged.
     pub inflight: InflightState,
@@ -89,7 +89,7 @@ pub struct SessionState {
     pub inbound: u64,
     /// Messages dropped for it since it began, by reason.
     pub dropped: Vec<DroppedCount>,
-    /// Publishes of others refused because it had no room.
+    /// Publishes refused because this session's queue was full.
     pub refused: u64,
 }
 
@@ -125,28 +125,28 @@ pub struct QueueState {
     pub messages: u64,
     /// Queued bytes.
     pub bytes: u64,
-    /// Most queued messages.
+    /// Maximum number of queued messages.
     pub messages_max: u64,
-    /// Most queued bytes.
+    /// Maximum number of queued bytes.
     pub bytes_max: u64,
-    /// What happens beyond: `drop-oldest`, `drop-newest` or `reject-publisher`.
+    /// Policy for a full queue: `drop-oldest`, `drop-newest` or `reject-publisher`.
     pub overflow: String,
 }
 
 /// The unacknowledged messages of a session.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct InflightState {
-    /// Sent on the present connection.
+    /// Sent on the current connection.
     pub sent: u64,
-    /// Sent on an earlier connection, and to be sent again.
+    /// Sent on an earlier connection and awaiting retransmission.
     pub held: u64,
-    /// Most that may be sent at once: Receive Maximum, capped by the configuration.
+    /// Maximum number in flight: Receive Maximum, capped by the configuration.
     pub window: u16,
     /// Receive Maximum of the last CONNECT.
     pub receive_max: u16,
-    /// Bytes of those sent.
+    /// Bytes of the sent messages.
     pub sent_bytes: u64,
-    /// Bytes from which on nothing more is sent.
+    /// Sending pauses when `sent_bytes` reaches this limit.
     pub sent_bytes_max: u64,
     /// QoS 1, waiting for PUBACK.
     pub awaiting_puback: u64,
@@ -154,7 +154,7 @@ pub struct InflightState {
     pub awaiting_pubrec: u64,
     /// QoS 2, waiting for PUBCOMP.
     pub awaiting_pubcomp: u64,
-    /// The one that waits for longest.
+    /// The oldest unacknowledged message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oldest: Option<OldestMessage>,
 }
@@ -176,47 +176,47 @@ pub struct OldestMessage {
 /// Messages dropped for one reason.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DroppedCount {
-    /// As the label `reason` of `quorate_messages_dropped_total`.
+    /// Same values as the label `reason` of `quorate_messages_dropped_total`.
     pub reason: String,
-    /// How many.
+    /// Number of messages.
     pub count: u64,
 }
 
-/// Answer of `GET /v1/sessions`. A page may have fewer sessions than were asked for and still not be the last.
+/// Response to `GET /v1/sessions`. A page may have fewer sessions than requested and still not be the last.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SessionPage {
-    /// The node that answers: from its own replicas, which may lag, and for other partitions from those of other nodes.
+    /// The answering node. It reads its own replicas, which may lag, and asks other nodes for the remaining partitions.
     pub read_from: SessionNode,
     /// Sessions in byte order of client identifiers.
     pub sessions: Vec<SessionSummary>,
-    /// As `next`, absent on the last page.
+    /// Same as `next`, but absent on the last page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_after: Option<String>,
-    /// Partitions that nobody could be asked about: their sessions are not listed.
+    /// Partitions that could not be reached; their sessions are not listed.
     pub missing_partitions: Vec<u32>,
-    /// What to give as `after` for the next page; null at the end.
+    /// Pass this as `after` for the next page; null at the end.
     #[serde(default)]
     pub next: Option<String>,
 }
 
-/// Answer of `POST /v1/sessions/{client_id}/kick`.
+/// Response to `POST /v1/sessions/{client_id}/kick`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Kicked {
     /// Client identifier.
     pub client_id: String,
-    /// It had a connection, which its node has told to close.
+    /// The client had a connection, which its node is closing.
     pub kicked: bool,
     /// Name of that node; null when there was no connection.
     #[serde(default)]
     pub node: Option<String>,
 }
 
-/// Answer of `DELETE /v1/sessions/{client_id}`.
+/// Response to `DELETE /v1/sessions/{client_id}`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Purged {
     /// Client identifier.
     pub client_id: String,
-    /// It had a session, which has ended for good on a quorum.
+    /// The client had a session, and its deletion is committed.
     pub existed: bool,
 }
 
@@ -230,7 +230,8 @@ pub struct SessionSummary {
     /// Node of its connection; absent when it has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<u64>,
-    /// It outlives its connection. What a transient session has is on its connection's node, and counts 0 below.
+    /// The session outlives its connection. A transient session keeps its state on the connection's node and reports
+    /// counts of 0.
     pub durable: bool,
     /// Subscriptions.
     pub subscriptions: u64,
@@ -243,20 +244,21 @@ pub struct SessionSummary {
     /// Name of the node of its connection; null when it has none.
     #[serde(default)]
     pub node: Option<String>,
-    /// Seconds since its last connection ended; absent while it has one, or when the node with the replica does not tell.
+    /// Seconds since its last connection ended; absent while it has one, or when the node with the replica does not
+    /// report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub offline_s: Option<u64>,
 }
 
-/// Answer of `DELETE /v1/sessions`.
+/// Response to `DELETE /v1/sessions`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PurgedPage {
-    /// Sessions that have ended for good on a quorum.
+    /// Number of sessions deleted on a quorum.
     pub ended: u64,
-    /// What to give as `after` to go on; null at the end.
+    /// Pass this as `after` for the next page; null at the end.
     #[serde(default)]
     pub next: Option<String>,
-    /// Partitions that nobody could be asked about: their sessions are left.
+    /// Partitions that could not be reached; their sessions were not deleted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing_partitions: Vec<u32>,
 }

@@ -7,18 +7,18 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Groups in one answer: more are asked for page by page.
+/// Maximum number of groups per page.
 pub const SHARES_PAGE_MAX: u16 = 100;
 
-/// Members listed of one group; the total is given beside them.
+/// Maximum number of members listed per group; the total is reported separately.
 pub const SHARE_MEMBERS_LISTED_MAX: usize = 100;
 
-/// Answer of `GET /v1/shares`.
+/// Response to `GET /v1/shares`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SharePage {
     /// Groups in byte order of their filters, of the partitions that have a replica on the answering node.
     pub shares: Vec<ShareGroup>,
-    /// Ask again with this as `after`; absent at the end.
+    /// Pass this as `after` for the next page; absent at the end.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
 }
@@ -28,17 +28,17 @@ pub struct SharePage {
 pub struct ShareGroup {
     /// `$share/`, name and topic filter.
     pub filter: String,
-    /// Partition that spreads its messages.
+    /// Partition that distributes its messages.
     pub group: u32,
-    /// Messages that wait for a member.
+    /// Messages waiting for a member.
     pub waiting: u64,
-    /// Members in all.
+    /// Total number of members.
     pub members_total: u64,
-    /// The first of them.
+    /// The first members.
     pub members: Vec<ShareGroupMember>,
 }
 
-/// A session that takes part.
+/// A session in a share group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ShareGroupMember {
     /// Home partition of the session.
@@ -47,6 +47,6 @@ pub struct ShareGroupMember {
     pub session: u64,
     /// It has a connection and gets messages.
     pub online: bool,
-    /// Messages that it has and has not acknowledged.
+    /// Messages dispatched to the member and not yet acknowledged.
     pub dispatched: u64,
 }

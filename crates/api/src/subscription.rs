@@ -6,16 +6,16 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Answer of `GET /v1/subscriptions`. A page may have fewer subscriptions than were asked for and still not be the last.
+/// Response to `GET /v1/subscriptions`. A page may have fewer subscriptions than requested and still not be the last.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SubscriptionPage {
-    /// In byte order of client identifiers, and of the filters of each.
+    /// In byte order of client identifier, then filter.
     pub subscriptions: Vec<Subscription>,
-    /// What to give as `after` for the next page; null at the end.
+    /// Pass this as `after` for the next page; null at the end.
     #[serde(default)]
     pub next: Option<String>,
-    /// Groups that nobody could be asked about: what they have is missing here. 0 when the node of some transient session's
-    /// connection did not answer.
+    /// Groups that could not be reached; their data is omitted. Includes 0 when the node of a transient session did not
+    /// answer.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub incomplete_groups: Vec<u32>,
 }
@@ -25,7 +25,7 @@ pub struct SubscriptionPage {
 pub struct Subscription {
     /// Client identifier.
     pub client_id: String,
-    /// Topic filter; of a shared subscription with `$share/` and the name.
+    /// Topic filter, including `$share/` and the share name for a shared subscription.
     pub filter: String,
     /// Granted QoS.
     pub qos: u8,
@@ -33,7 +33,8 @@ pub struct Subscription {
     pub no_local: bool,
     /// The RETAIN flag is kept as published.
     pub retain_as_published: bool,
-    /// Which retained messages were wanted: 0 all, 1 when the subscription was new, 2 none. Not known of a transient session.
+    /// Retain Handling: 0 sends retained messages, 1 only for a new subscription, 2 never. Unknown for a transient
+    /// session.
     #[serde(default)]
     pub retain_handling: Option<u8>,
     /// Subscription identifier.

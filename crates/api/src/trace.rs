@@ -1,4 +1,4 @@
-//! `POST /v1/trace`: a live log of packets, one JSON object a line.
+//! `POST /v1/trace`: a live log of packets, one JSON object per line.
 //!
 //! Owns: the request and the lines. Does not: choose packets.
 //! Invariants: a line has no user name, password or authentication data, and no payload unless it was asked for; of a will
@@ -17,13 +17,13 @@ pub struct TraceRequest {
     /// PUBLISH packets of all clients whose topic matches this filter.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub filter: Option<String>,
-    /// How long, at most 3,600; 60 when left out.
+    /// Duration in seconds, at most 3,600; default 60.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seconds: Option<u64>,
-    /// Ends after so many packets, at most 1,000,000; 1,000 when left out.
+    /// Stop after this many packets, at most 1,000,000; default 1,000.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub events_max: Option<u64>,
-    /// So many bytes of each payload, at most 1,024; none when left out.
+    /// Bytes of each payload to include, at most 1,024; default 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub payload_bytes_max: Option<u32>,
     /// Wait here even if the client is connected to another node.
@@ -31,7 +31,7 @@ pub struct TraceRequest {
     pub here: bool,
 }
 
-/// Which way a packet goes.
+/// Direction of the packet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Direction {
@@ -59,10 +59,10 @@ pub struct TracedPacket {
     pub at_ms: u64,
     /// The client.
     pub client_id: String,
-    /// Which way.
+    /// Direction of the packet.
     pub direction: Direction,
-    /// Its type, as MQTT spells it; `(end)` for the end of a connection, `(waits)` when its
-    /// messages are not taken in and it cannot be told.
+    /// MQTT packet type; `(end)` when the connection ends, `(waits)` when the node holds back the client's messages and
+    /// cannot tell it so.
     pub packet: String,
     /// QoS of a PUBLISH.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -82,7 +82,7 @@ pub struct TracedPacket {
     /// Packet identifier.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub packet_id: Option<u16>,
-    /// Reason code, also of those that MQTT 3 has another number for; the first one of a SUBACK or UNSUBACK.
+    /// MQTT 5 reason code, even on an MQTT 3 connection; the first code of a SUBACK or UNSUBACK.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<u8>,
     /// Bytes of the whole packet.
@@ -90,7 +90,7 @@ pub struct TracedPacket {
     /// Bytes of the payload of a PUBLISH.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub payload_bytes: Option<u64>,
-    /// The beginning of the payload, in hexadecimal digits, when asked for.
+    /// The start of the payload in hexadecimal, if requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub payload_hex: Option<String>,
     /// The rule or limit that the packet broke, or why the connection ended.
@@ -104,9 +104,9 @@ pub struct TracedPacket {
 /// The last line.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TraceEnd {
-    /// When, in Unix milliseconds.
+    /// Unix time in milliseconds.
     pub at_ms: u64,
-    /// Why: `seconds`, `events_max` or `stopping`.
+    /// The reason: `seconds`, `events_max` or `stopping`.
     pub end: String,
     /// Packets that were written.
     pub packets: u64,

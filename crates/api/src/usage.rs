@@ -1,14 +1,14 @@
-//! `GET /v1/publishers` and `GET /v1/retained/usage`: who and what takes most.
+//! `GET /v1/publishers` and `GET /v1/retained/usage`: the busiest clients and the largest topic trees.
 //!
 //! Limits: at most 100 of each.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Answer of `GET /v1/publishers`.
+/// Response to `GET /v1/publishers`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Publishers {
-    /// Those that sent most messages within the last second first. Clients that sent none are left out.
+    /// Ordered by messages sent in the last second, highest first. Idle clients are omitted.
     pub publishers: Vec<Publisher>,
     /// Every node answered.
     pub complete: bool,
@@ -27,19 +27,19 @@ pub struct Publisher {
     pub bytes_per_s: f64,
 }
 
-/// Answer of `GET /v1/retained/usage`.
+/// Response to `GET /v1/retained/usage`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RetainedUsage {
-    /// Those with most bytes first.
+    /// Largest first, by bytes.
     pub topics: Vec<TopicUsage>,
-    /// Partitions that nobody could be asked about: what they have is missing here.
+    /// Partitions that could not be reached; their data is omitted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing_partitions: Vec<u32>,
-    /// Everything was looked at.
+    /// All retained messages were scanned.
     pub complete: bool,
 }
 
-/// What is retained below a topic.
+/// Retained messages under a topic prefix.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TopicUsage {
     /// Filter that matches these topics.

@@ -8,39 +8,39 @@ use utoipa::ToSchema;
 
 use crate::cluster::{GroupKind, GroupState};
 
-/// Answer of `GET /v1/why`.
+/// Response to `GET /v1/why`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Why {
-    /// Name of the node that answers, of which it speaks.
+    /// Name of the answering node, which the findings describe.
     pub node: String,
     /// Whether it may take traffic, as `/readyz` says.
     pub ready: bool,
-    /// What keeps it from being well, most important first.
+    /// Findings, most important first.
     pub findings: Vec<Diagnosis>,
 }
 
-/// One cause of trouble, or a word on how things are.
+/// The cause of a problem, or a note on the current state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Diagnosis {
     /// Short stable name in snake_case, such as `no_quorum`.
     pub code: String,
-    /// What is so, in a sentence.
+    /// A description for people.
     pub message: String,
-    /// What to do about it.
+    /// Suggested action.
     pub hint: String,
-    /// What follows from it, and goes with it.
+    /// Effects of this cause, which clear when it does.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub consequences: Vec<String>,
 }
 
-/// Answer of `GET /v1/groups/{id}`.
+/// Response to `GET /v1/groups/{id}`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GroupExplanation {
     /// Group id: 0 is control.
     pub group: u32,
     /// Control or partition.
     pub kind: GroupKind,
-    /// What the replica of the answering node is; `absent` when it has none.
+    /// Role of the answering node's replica; `absent` when it has none.
     pub role: GroupState,
     /// Name of the leader; absent while none is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -51,11 +51,11 @@ pub struct GroupExplanation {
     pub voters: Vec<String>,
     /// Progress of each replica; filled by the leader only.
     pub replicas: Vec<GroupReplica>,
-    /// Why it leads or does not, and who lags.
+    /// Findings on leadership and replication lag.
     pub findings: Vec<Diagnosis>,
 }
 
-/// How far a replica has come, as its leader knows.
+/// Progress of one replica, as known to its leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GroupReplica {
     /// Name of its node.
@@ -64,7 +64,7 @@ pub struct GroupReplica {
     pub matched: u64,
     /// Entries behind the leader's committed index.
     pub lag: u64,
-    /// A snapshot is on its way to it.
+    /// The replica is receiving a snapshot.
     pub snapshot: bool,
     /// There is a link to it.
     pub active: bool,
