@@ -22,12 +22,7 @@ pub const CASES: &[Case] = &[
     both("will_is_published_after_a_protocol_error", &["3.1.2-8"], &["3.1.2-8"], will_after_a_protocol_error),
     both("will_is_published_when_keep_alive_ends", &["3.1.2-8"], &["3.1.2-8"], will_after_silence),
     both("will_is_published_on_takeover", &["3.1.2-8"], &["3.1.2-8"], will_on_takeover),
-    both(
-        "will_comes_before_what_the_next_connection_publishes",
-        &["3.1.2-8"],
-        &["3.1.2-8"],
-        old_will_comes_first,
-    ),
+    both("will_precedes_publishes_of_the_next_connection", &["3.1.2-8"], &["3.1.2-8"], old_will_comes_first),
     both(
         "will_is_discarded_by_disconnect",
         &["3.1.2-8", "3.1.2-10", "3.14.4-3"],

@@ -12,7 +12,7 @@ use crate::packet::{PUBACK, Publish, packet};
 pub const CASES: &[Case] = &[
     both("malformed_packet_closes", &["4.13.1-1"], &["4.8.0-1"], malformed_packet),
     both("error_of_one_client_does_not_touch_others", &["4.13.1-1"], &[], others_are_not_touched),
-    both("what_came_before_the_error_counts", &[], &[], what_came_before),
+    both("packets_before_an_error_are_processed", &[], &[], what_came_before),
     both("session_survives_an_error_of_its_connection", &[], &[], session_survives),
     both("every_cut_packet_is_malformed_or_waited_for", &["4.13.1-1"], &["4.8.0-1"], cut_packets),
     only5("refusal_of_connect_closes", &["4.13.2-1", "3.2.2-7"], refusal_closes),

@@ -20,12 +20,12 @@ pub enum Binds {
 }
 
 impl Binds {
-    /// As it is written in the lists.
-    pub fn word(self) -> &'static str {
+    /// Heading of these statements in docs/conformance.md.
+    pub fn heading(self) -> &'static str {
         match self {
-            Binds::Server => "server",
-            Binds::Client => "client",
-            Binds::Both => "both",
+            Binds::Server => "Rules for the server",
+            Binds::Client => "Rules for the client",
+            Binds::Both => "Rules for both sides",
         }
     }
 }
