@@ -197,7 +197,7 @@ fn log_file_that_was_moved_away_is_opened_again() {
     serve.signal("HUP").unwrap();
     let text = |place| std::fs::read_to_string(place).unwrap_or_default();
     wait_for("the new file", || text(&log).contains("nothing has changed").then_some(())).unwrap();
-    assert!(text(&log).contains("the log goes on in a new file"), "{}", text(&log));
+    assert!(text(&log).contains("log file reopened"), "{}", text(&log));
     let before = text(&old);
     serve.signal("HUP").unwrap();
     wait_for("another line", || (text(&log).matches("nothing has changed").count() > 1).then_some(()))

@@ -103,7 +103,7 @@ fn level_in_the_words_of_others_logs_what_it_says() {
     let admin = format!("--admin http://{}", serve.admin());
     let refused = serve.run(&format!("log-level wran {admin}")).unwrap();
     assert!(!refused.status.success());
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("`wran` is no level"), "{refused:?}");
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("`wran` is not a log level"), "{refused:?}");
     assert!(said(&serve, &format!("log-level INFORMATION {admin}")).contains("info"));
 
     // A client of MQTT 3.1.1 cannot be told that its message is not taken in: the node tells everybody else.

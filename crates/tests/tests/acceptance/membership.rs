@@ -115,7 +115,7 @@ fn three_nodes_become_five_and_three_again_by_the_command_line() {
     for place in [3, 4] {
         let name = cluster.node(place).name.clone();
         let recipe = cluster.operate(0, &["cluster", "join", &name]).unwrap();
-        assert!(said(&recipe).contains("is no member yet"), "{}", said(&recipe));
+        assert!(said(&recipe).contains("is not a member yet"), "{}", said(&recipe));
         let config = cluster.config_file(place).display().to_string();
         let fits = cluster.operate(0, &["cluster", "join", &name, "--config", &config]).unwrap();
         assert!(fits.status.success(), "{}", said(&fits));

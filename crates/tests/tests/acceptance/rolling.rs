@@ -269,7 +269,7 @@ fn node_killed_in_the_middle_stops_a_rolling_restart_and_a_second_run_ends_it() 
         let mut rolling = Rolling::start(&cluster, &[]);
         obey(&mut cluster, &mut rolling, binary().unwrap());
         let (succeeded, said) = rolling.end();
-        assert!(succeeded && said.contains("going on with the restart"), "after {step}: {said}");
+        assert!(succeeded && said.contains("resuming the restart"), "after {step}: {said}");
         load.wait_progress(100).unwrap();
     }
     load.end().unwrap();
