@@ -1,7 +1,7 @@
 //! Certificates of a development cluster: one authority and one certificate per node, made on this machine.
 //!
 //! Owns: when they are made. Does not: sign; see `cert::authority`, which `quorate cert` uses too.
-//! Invariants: either every file exists or all are made anew, so that no node holds one of an old authority.
+//! Invariants: either every file exists or all are recreated, so that no node holds one of an old authority.
 //! Limits: none expires, since a development directory has nobody to renew them.
 
 use std::fs;
@@ -55,6 +55,6 @@ mod tests {
         assert_eq!((read("ca.pem"), read("n2.pem")), (ca.clone(), n2), "an existing set is kept");
         fs::remove_file(dir.path().join("n2.key")).unwrap();
         ensure(dir.path(), &names).unwrap();
-        assert_ne!(read("ca.pem"), ca, "an incomplete set is made anew as a whole");
+        assert_ne!(read("ca.pem"), ca, "an incomplete set is recreated as a whole");
     }
 }

@@ -22,6 +22,8 @@ pub const WEBSOCKET_PORT: u16 = 8083;
 const WEBSOCKET_ABOVE_MQTT: u16 = 1000;
 /// Peer ports start this far above the MQTT port.
 const PEER_ABOVE_MQTT: u16 = 10_000;
+/// Name of the log file in a node's directory.
+pub const LOG_FILE: &str = "quorate.log";
 /// Partitions of a development cluster.
 const PARTITIONS: u16 = 16;
 
@@ -180,11 +182,11 @@ pub fn write(dir: &Path, plans: &[NodePlan]) -> anyhow::Result<()> {
         let name = path.file_name().unwrap_or_default();
         !plans.iter().any(|plan| name == plan.name.as_str())
     }) {
-        return Err(anyhow!("{} is there too: the directory was made for more nodes", more.display()));
+        return Err(anyhow!("{} exists: the directory was created for more nodes", more.display()));
     }
     let kept = plans.iter().filter(|plan| plan.config_file(dir).exists()).count();
     if kept > 0 && kept < plans.len() {
-        return Err(anyhow!("{} was made for fewer nodes", dir.display()));
+        return Err(anyhow!("{} was created for fewer nodes", dir.display()));
     }
     for plan in plans {
         let file = plan.config_file(dir);

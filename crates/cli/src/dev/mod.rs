@@ -1,15 +1,18 @@
 //! `quorate dev`: a cluster on this machine, one process of this program per node.
 //!
-//! Owns: starting and ending the processes, forwarding their logs, telling when clients can come.
-//! Does not: restart a node that ended; that is what somebody wants to watch.
+//! Owns: starting and ending the processes, waiting until they are ready.
+//! Does not: restart a node that exited; users kill nodes to watch the failover.
 //! Invariants: no node outlives this command: each holds a pipe from it and ends when the pipe closes.
 //! Limits: DEV_NODES_MAX, DEV_STOP_WAIT_MAX.
 
 mod cert;
 mod layout;
+mod logs;
+mod welcome;
 
+use std::fs::File;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
@@ -18,7 +21,6 @@ use clap::Args;
 use quorate_api::Readiness;
 use rustix::process::{Pid, Signal, kill_process};
 use serde::Serialize;
-use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
 use tokio::process::{Child, ChildStdin, Command};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
@@ -26,18 +28,20 @@ use tokio::task::JoinSet;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::limits::DEV_STOP_WAIT_MAX;
 use crate::{http, output};
+use welcome::Welcome;
 
 /// Flags of `quorate dev`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Node i listens on each first port + i - 1: MQTT on --mqtt-port, admin on --admin-port, WebSocket on 8083 (or
---mqtt-port + 1000 when that is not 1883), peers on --mqtt-port + 10000. All on 127.0.0.1.
-Start a node that was killed again with: quorate serve --config DIR/nI/quorate.toml")]
+All nodes listen on 127.0.0.1, on consecutive ports: MQTT from --mqtt-port, admin from --admin-port, peers from
+--mqtt-port + 10000, and WebSocket from 8083 (or from --mqtt-port + 1000 if that is not 1883).
+Each node logs to DIR/nI/quorate.log; warnings and errors also appear on the terminal.
+Restart a killed node with: quorate serve --config DIR/nI/quorate.toml")]
 pub struct DevArgs {
     /// Number of nodes
     #[arg(long, default_value_t = 3)]
     nodes: u16,
-    /// Where configuration, certificates and data go; kept from run to run
+    /// Directory for configuration, certificates and data; kept between runs
     #[arg(long, default_value = "./quorate-dev")]
     dir: PathBuf,
     /// MQTT port of the first node
@@ -46,10 +50,10 @@ pub struct DevArgs {
     /// Admin port of the first node
     #[arg(long, default_value_t = 9883)]
     admin_port: u16,
-    /// Start with empty nodes: removes the node directories and certificates in the directory first
+    /// Delete the node directories and certificates first
     #[arg(long)]
     fresh: bool,
-    /// Print one line of JSON when the cluster is ready for clients
+    /// Print one line of JSON when the cluster is ready, and the full logs on standard error
     #[arg(long)]
     json: bool,
 }
@@ -83,7 +87,7 @@ pub async fn run(args: DevArgs) -> Outcome {
     let plans = prepare(&args)?;
     let mut terminate = signal(SignalKind::terminate()).context("listen for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("listen for SIGINT")?;
-    let (mut nodes, mut ended) = start(&args.dir, plans)?;
+    let (mut nodes, mut ended) = start(&args, plans)?;
     let outcome = tokio::select! {
         outcome = watch(&args, &mut nodes, &mut ended) => outcome,
         _ = interrupt.recv() => Ok(()),
@@ -99,14 +103,14 @@ fn prepare(args: &DevArgs) -> Outcome<Vec<layout::NodePlan>> {
     let taken = layout::taken(&plans);
     if !taken.is_empty() {
         return Err(Failure::usage(format!("some ports are taken:\n  {}", taken.join("\n  ")))
-            .hint("end the process that has it, or choose others with --mqtt-port and --admin-port"));
+            .hint("stop the process that uses them, or choose others with --mqtt-port and --admin-port"));
     }
     if args.fresh {
         layout::remove(&args.dir)?;
     }
     layout::write(&args.dir, &plans).map_err(|error| {
-        Failure::new(Exit::Usage, error.context(format!("{} cannot be used as it is", args.dir.display())))
-            .hint("give the flags it was made with, another --dir, or --fresh to start with empty nodes")
+        Failure::new(Exit::Usage, error.context(format!("cannot reuse {}", args.dir.display())))
+            .hint("repeat the flags it was created with, choose another --dir, or start over with --fresh")
     })?;
     if plans.len() > 1 {
         let names: Vec<String> = plans.iter().map(|plan| plan.name.clone()).collect();
@@ -115,21 +119,25 @@ fn prepare(args: &DevArgs) -> Outcome<Vec<layout::NodePlan>> {
     Ok(plans)
 }
 
-fn start(dir: &Path, plans: Vec<layout::NodePlan>) -> anyhow::Result<(Vec<Node>, Ended)> {
+fn start(args: &DevArgs, plans: Vec<layout::NodePlan>) -> anyhow::Result<(Vec<Node>, Ended)> {
     let program = std::env::current_exe().context("find this program")?;
     let mut nodes = Vec::new();
     let mut ended = Ended::new();
     for (at, plan) in plans.into_iter().enumerate() {
+        let log = plan.dir(&args.dir).join(layout::LOG_FILE);
+        let create = || File::create(&log).with_context(|| format!("create {}", log.display()));
+        // A script that asks for JSON reads the whole log from standard error.
+        let log = (!args.json).then(create).transpose()?;
         let mut command = std::process::Command::new(&program);
-        command.arg("serve").arg("--config").arg(plan.config_file(dir)).arg("--exit-with-parent");
+        command.arg("serve").arg("--config").arg(plan.config_file(&args.dir)).arg("--exit-with-parent");
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         // Its own process group: Ctrl-C reaches this command only, which then ends the nodes in order.
         command.process_group(0);
         // If this function fails half way, the pipes close and the nodes started so far end.
         let mut child = Command::from(command).spawn().with_context(|| format!("start {}", plan.name))?;
         let pid = child.id().context("a child that was not waited for has a process id")?;
-        forward(&plan.name, child.stdout.take());
-        forward(&plan.name, child.stderr.take());
+        logs::forward(&plan.name, child.stdout.take(), None);
+        logs::forward(&plan.name, child.stderr.take(), log);
         nodes.push(Node { plan, pid, ended: false, _pipe: child.stdin.take() });
         ended.spawn(wait(at, child));
     }
@@ -138,17 +146,6 @@ fn start(dir: &Path, plans: Vec<layout::NodePlan>) -> anyhow::Result<(Vec<Node>,
 
 async fn wait(at: usize, mut child: Child) -> (usize, std::io::Result<ExitStatus>) {
     (at, child.wait().await)
-}
-
-/// Copies each line to standard error with the node's name before it. Ends with the node.
-fn forward(name: &str, stream: Option<impl AsyncRead + Unpin + Send + 'static>) {
-    let (name, Some(stream)) = (name.to_owned(), stream) else { return };
-    tokio::spawn(async move {
-        let mut lines = BufReader::new(stream).split(b'\n');
-        while let Ok(Some(line)) = lines.next_segment().await {
-            eprintln!("{name} | {}", String::from_utf8_lossy(&line));
-        }
-    });
 }
 
 /// Waits until every node is ready, says so, then reports the nodes that end until none is left.
@@ -161,22 +158,23 @@ async fn watch(args: &DevArgs, nodes: &mut [Node], ended: &mut Ended) -> Outcome
             let (at, status) = end.context("wait for a node")?;
             let name = mark_ended(nodes, at);
             let error = anyhow!("{name} {} before the cluster was ready", describe(status));
-            return Err(Failure::from(error).hint("its log is above"));
+            return Err(Failure::from(error).hint("see its log above"));
         }
     }
-    announce(args, nodes)?;
+    let welcome = Welcome::new(&args.dir)?;
+    announce(args, &welcome, nodes)?;
     while let Some(end) = ended.join_next().await {
         let (at, status) = end.context("wait for a node")?;
         let name = mark_ended(nodes, at);
-        let file = args.dir.join(&name).join("quorate.toml");
-        eprintln!(
-            "{name} {}. Start it again with: quorate serve --config {}",
-            describe(status),
-            file.display()
-        );
+        if let Some(node) = nodes.get(at) {
+            eprintln!(
+                "{name} {}. Start it again with: {}",
+                describe(status),
+                welcome.serve_command(&node.plan)
+            );
+        }
     }
-    Err(Failure::from(anyhow!("every node has ended"))
-        .hint("their logs are above; `quorate doctor` looks for the cause"))
+    Err(Failure::from(anyhow!("every node has exited")).hint("see their logs above, or run `quorate doctor`"))
 }
 
 fn admin_url(node: &Node) -> String {
@@ -193,11 +191,11 @@ fn mark_ended(nodes: &mut [Node], at: usize) -> String {
 fn describe(status: std::io::Result<ExitStatus>) -> String {
     match status {
         Ok(status) => match (status.code(), status.signal()) {
-            (Some(code), _) => format!("ended with exit code {code}"),
+            (Some(code), _) => format!("exited with code {code}"),
             (None, Some(signal)) => format!("was killed by signal {signal}"),
             (None, None) => "ended".to_owned(),
         },
-        Err(error) => format!("cannot be waited for: {error}"),
+        Err(error) => format!("has an unknown exit status: {error}"),
     }
 }
 
@@ -234,7 +232,7 @@ fn unready(body: &[u8]) -> String {
     }
 }
 
-fn announce(args: &DevArgs, nodes: &[Node]) -> anyhow::Result<()> {
+fn announce(args: &DevArgs, welcome: &Welcome, nodes: &[Node]) -> anyhow::Result<()> {
     if args.json {
         let nodes = nodes.iter().map(|node| ReadyNode {
             name: &node.plan.name,
@@ -244,33 +242,8 @@ fn announce(args: &DevArgs, nodes: &[Node]) -> anyhow::Result<()> {
         });
         return output::print_json(&Ready { nodes: nodes.collect() });
     }
-    output::print(&announcement(args, nodes))
-}
-
-/// What a newcomer needs first: addresses, where to look, and commands to try.
-fn announcement(args: &DevArgs, nodes: &[Node]) -> String {
-    let mut text =
-        format!("{} is ready for clients:\n", if nodes.len() == 1 { "The node" } else { "The cluster" });
-    for Node { plan, pid, .. } in nodes {
-        text.push_str(&format!(
-            "  {}  mqtt {}  websocket {}  admin http://{}  pid {pid}\n",
-            plan.name, plan.mqtt, plan.websocket, plan.admin
-        ));
-    }
-    if let (Some(first), Some(last)) = (nodes.first(), nodes.last()) {
-        text.push_str(&format!(
-            "Look: the dashboard is at http://{}/\n\
-             Try:\n  quorate sub -p {} -t 'hello/#' -q 1 -v\n  quorate pub -p {} -t hello/world -q 1 -m 'it works'\n  \
-             quorate status --admin http://{}\n  kill -9 {}\n  quorate serve --config {}\nCtrl-C ends all.\n",
-            first.plan.admin,
-            first.plan.mqtt.port(),
-            last.plan.mqtt.port(),
-            last.plan.admin,
-            first.pid,
-            first.plan.config_file(&args.dir).display(),
-        ));
-    }
-    text
+    let nodes: Vec<_> = nodes.iter().map(|node| (&node.plan, node.pid)).collect();
+    output::print(&welcome.text(&nodes))
 }
 
 /// Asks every node to end, and kills what has not ended in time.
@@ -285,7 +258,11 @@ async fn stop(nodes: &mut [Node], ended: &mut Ended) {
     };
     if tokio::time::timeout(DEV_STOP_WAIT_MAX, all).await.is_err() {
         for node in nodes.iter().filter(|node| !node.ended) {
-            eprintln!("{} did not end within {} s: killed", node.plan.name, DEV_STOP_WAIT_MAX.as_secs());
+            eprintln!(
+                "{} did not stop within {} s and was killed",
+                node.plan.name,
+                DEV_STOP_WAIT_MAX.as_secs()
+            );
         }
         send(nodes, Signal::KILL);
         while ended.join_next().await.is_some() {}
@@ -314,29 +291,6 @@ mod tests {
             {"name":"log","ok":true}]}"#;
         assert_eq!(unready(body), "lease: no quorum");
         assert_eq!(unready(b" starting \n"), "starting");
-    }
-
-    #[test]
-    fn the_announcement_says_where_to_look() {
-        let plans = layout::plan(3, 1883, 9883).unwrap();
-        let node = |plan| Node { plan, pid: 7, ended: false, _pipe: None };
-        let nodes: Vec<Node> = plans.into_iter().map(node).collect();
-        let args = DevArgs {
-            nodes: 3,
-            dir: "quorate-dev".into(),
-            mqtt_port: 1883,
-            admin_port: 9883,
-            fresh: false,
-            json: false,
-        };
-        let text = announcement(&args, &nodes);
-        for part in [
-            "  n2  mqtt 127.0.0.1:1884  websocket 127.0.0.1:8084  admin http://127.0.0.1:9884  pid 7\n",
-            "the dashboard is at http://127.0.0.1:9883/\n",
-            "quorate serve --config quorate-dev/n1/quorate.toml\n",
-        ] {
-            assert!(text.contains(part), "{part:?} in {text}");
-        }
     }
 
     #[test]
