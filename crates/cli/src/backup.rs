@@ -26,9 +26,9 @@ use crate::utc::utc;
 /// Flags of `quorate backup`.
 #[derive(Args, Debug)]
 pub struct BackupArgs {
-    /// Where to write it; readable by you alone, for it holds the messages of the cluster
+    /// File to write. It contains the cluster's messages, so only its owner can read it
     file: PathBuf,
-    /// Replace the file if there is one
+    /// Overwrite an existing file
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -51,8 +51,8 @@ struct Written {
 /// Runs the command.
 pub async fn run(args: BackupArgs) -> Outcome {
     if args.file.exists() && !args.force {
-        return Err(Failure::usage(format!("{} is there already", args.file.display()))
-            .hint("choose another name, or give --force to replace it"));
+        return Err(Failure::usage(format!("{} already exists", args.file.display()))
+            .hint("choose another name, or overwrite it with --force"));
     }
     let partial = partial_of(&args.file)?;
     let outcome = tokio::select! {
@@ -84,7 +84,7 @@ pub async fn run(args: BackupArgs) -> Outcome {
 /// The name beside the wanted one that the file has until it is whole.
 fn partial_of(file: &Path) -> Outcome<PathBuf> {
     let Some(name) = file.file_name() else {
-        return Err(Failure::usage(format!("{} names no file", file.display())));
+        return Err(Failure::usage(format!("{} is not a file name", file.display())));
     };
     let mut name = name.to_owned();
     name.push(".partial");
@@ -98,7 +98,7 @@ async fn take(args: &BackupArgs, partial: &Path) -> Outcome<Written> {
     };
     store(&mut answer, partial).await?;
     let (head, end) = read_back(partial)?;
-    fs::rename(partial, &args.file).with_context(|| format!("name it {}", args.file.display()))?;
+    fs::rename(partial, &args.file).with_context(|| format!("rename it to {}", args.file.display()))?;
     sync_folder(&args.file)?;
     Ok(Written {
         file: args.file.clone(),
@@ -120,7 +120,7 @@ async fn store(answer: &mut AnswerStream, partial: &Path) -> Outcome {
     let mut piece = vec![0; PIECE_BYTES];
     loop {
         let read = tokio::time::timeout(BACKUP_WAIT_MAX, answer.read(&mut piece)).await;
-        let read = read.map_err(|_| anyhow!("nothing came for {} s", BACKUP_WAIT_MAX.as_secs()))?;
+        let read = read.map_err(|_| anyhow!("no data received for {} s", BACKUP_WAIT_MAX.as_secs()))?;
         let read = read.context("read the backup from the node")?;
         let Some(piece) = piece.get(..read).filter(|piece| !piece.is_empty()) else { break };
         file.write_all(piece).with_context(writing)?;
@@ -131,8 +131,8 @@ async fn store(answer: &mut AnswerStream, partial: &Path) -> Outcome {
 /// Reads the file from its beginning to its end.
 fn read_back(partial: &Path) -> Outcome<(BackupHead, BackupEnd)> {
     let broken = |error| {
-        Failure::from(anyhow!("the backup is not whole: {error}"))
-            .hint("the log of the node that was asked says why; take another one")
+        Failure::from(anyhow!("the backup is incomplete: {error}"))
+            .hint("check the node's log for the cause, then take another backup")
     };
     let file = File::open(partial).with_context(|| format!("read {} back", partial.display()))?;
     let (mut reader, head) =
@@ -146,7 +146,7 @@ fn read_back(partial: &Path) -> Outcome<(BackupHead, BackupEnd)> {
     match end {
         Some(BackupEnd { error: Some(error), .. }) => Err(broken(error)),
         Some(end) => Ok((head, end)),
-        None => Err(broken("it has no end".to_owned())),
+        None => Err(broken("the end marker is missing".to_owned())),
     }
 }
 

@@ -35,7 +35,7 @@ pub fn arrange(
     let mut from_files = Vec::new();
     let own = join(own.to_vec(), &definition, name, &mut |file| {
         let words = words_of(file).map_err(|error| Failure::new(Exit::Usage, error))?;
-        let nested = &mut |_: &Path| Err(Failure::usage("-o has no place in a file of options"));
+        let nested = &mut |_: &Path| Err(Failure::usage("-o is not allowed in an options file"));
         from_files.extend(join(words, &definition, name, nested)?);
         Ok(())
     })?;
@@ -70,7 +70,7 @@ fn join(
                 joined.extend(words.by_ref());
             }
             Some("-o" | "--options") => {
-                let file = words.next().ok_or_else(|| Failure::usage("-o needs the name of a file"))?;
+                let file = words.next().ok_or_else(|| Failure::usage("-o needs a file name"))?;
                 read(Path::new(&file))?;
             }
             Some("-D" | "--property") => {
@@ -131,7 +131,10 @@ fn words_of(file: &Path) -> anyhow::Result<Vec<OsString>> {
         let (option, value) = line.split_at_checked(end).unwrap_or((line, b""));
         if !option.starts_with(b"-") {
             let option = String::from_utf8_lossy(option);
-            return Err(anyhow!("{option:?} in {} is not an option: it has no dash", file.display()));
+            return Err(anyhow!(
+                "{option:?} in {} is not an option: it must start with a dash",
+                file.display()
+            ));
         }
         words.push(OsString::from_vec(option.to_vec()));
         match (option, value.strip_prefix(b" ")) {
@@ -198,8 +201,8 @@ mod tests {
         for (text, expected) in [
             ("# comment\n-t a b\r\n\n  --topic c\n-v", Ok("-t a b --topic c -v")),
             ("-D publish user-property a b c\n-m -o", Ok("--property publish_user-property_a_b c -m -o")),
-            ("topic a", Err("no dash")),
-            ("-o other", Err("no place")),
+            ("topic a", Err("must start with a dash")),
+            ("-o other", Err("not allowed")),
         ] {
             std::fs::write(&file, text).unwrap();
             match (arranged(&line), expected) {

@@ -24,16 +24,16 @@ pub struct ConfigArgs {
 
 #[derive(Subcommand, Debug)]
 enum ConfigCommand {
-    /// Check a configuration file and print every error with its place
+    /// Check a configuration file and report every error with its location
     Check {
-        /// The file
+        /// Configuration file
         #[arg(long, value_name = "FILE", default_value = "quorate.toml")]
         config: PathBuf,
-        /// Form of the answer
+        /// Output format
         #[arg(long, value_enum, default_value_t)]
         output: Output,
     },
-    /// Print the configuration of a load balancer in front of the cluster
+    /// Generate a load balancer configuration for the cluster
     FrontDoor(Box<front_door::FrontDoorArgs>),
 }
 
@@ -56,7 +56,7 @@ pub async fn run(args: ConfigArgs) -> Outcome {
                 eprintln!("{error}");
             }
             Err(Failure::new(Exit::Usage, anyhow!("{}: {} found", config.display(), counted(errors.len())))
-                .hint("each line above says what to write instead; docs/configuration.md has all keys"))
+                .hint("correct the errors listed above; docs/configuration.md describes every key"))
         }
     }
 }

@@ -9,15 +9,15 @@ use std::process::ExitCode;
 /// The table shown at the end of `quorate --help`.
 pub const EXIT_CODES_HELP: &str = "\
 Exit codes:
-  0    done
-  1    a broken promise, or an operation that failed
-  2    wrong usage or configuration
-  3    the broker or admin address cannot be reached
-  4    doctor: there are findings that are errors
-  27   sub, rr: -W ran out first
+  0    success
+  1    the operation failed, or verify found a violation
+  2    invalid usage or configuration
+  3    the broker or admin address is unreachable
+  4    doctor found errors
+  27   sub, rr: the -W timeout expired
   130  interrupted
-When the broker refuses the connection of pub, sub or rr, they end with its code: 1 to 5 with MQTT 3, 128 and above with
-MQTT 5. serve and restore have codes of their own: see their --help";
+If the broker refuses pub, sub or rr, the exit code is the CONNACK code: 1 to 5 in MQTT 3, 128 or above in MQTT 5.
+serve, restore and rescue list their own exit codes in their --help.";
 
 /// Why a command did not succeed, as the operating system sees it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -62,23 +62,23 @@ impl Exit {
         use quorate_server::exit::ExitCode;
         match self {
             Exit::Usage => Some("see the command's --help"),
-            Exit::Unreachable => Some(
-                "see that a node runs there; `quorate doctor` on its machine says what keeps it from that",
-            ),
-            Exit::Daemon(ExitCode::Config) => Some("`quorate config check --config FILE` names every error"),
+            Exit::Unreachable => {
+                Some("check that a node is running there; `quorate doctor` on its machine can find the cause")
+            }
+            Exit::Daemon(ExitCode::Config) => Some("`quorate config check --config FILE` lists every error"),
             Exit::Daemon(ExitCode::Unavailable) => Some(
-                "`quorate doctor --config FILE` names who has the port or directory, and what is wrong with a file",
+                "`quorate doctor --config FILE` finds unusable files and the process that holds a port or directory",
             ),
             Exit::Daemon(ExitCode::Disk) => Some(
-                "look at the disk and the kernel's log; `quorate doctor --config FILE` tries the data directory",
+                "check the disk and the kernel log; `quorate doctor --config FILE` tests the data directory",
             ),
-            Exit::Daemon(ExitCode::Corrupt) => {
-                Some("do not delete anything: docs/operations/replace-node.md says how the node comes back")
-            }
+            Exit::Daemon(ExitCode::Corrupt) => Some(
+                "do not delete anything: docs/operations/replace-node.md explains how to recover the node",
+            ),
             Exit::Daemon(ExitCode::Removed) => {
-                Some("docs/operations/membership.md says how it can join again")
+                Some("docs/operations/membership.md explains how the node can rejoin")
             }
-            Exit::Daemon(ExitCode::Internal) => Some("report it with the log of the node"),
+            Exit::Daemon(ExitCode::Internal) => Some("report this bug and include the node's log"),
             Exit::Failed
             | Exit::Findings
             | Exit::Refused(_)

@@ -28,7 +28,7 @@ pub struct Response {
     pub status: u16,
     /// Where a redirect leads.
     pub location: Option<String>,
-    /// The clock of whoever answered, cut to a second.
+    /// The server's clock, truncated to a second.
     pub date: Option<SystemTime>,
     /// Body.
     pub body: Vec<u8>,
@@ -111,16 +111,16 @@ pub fn use_token_file(file: Option<PathBuf>) -> Outcome {
     let Some(file) = file else { return Ok(()) };
     let wrong = |problem: String| {
         Failure::usage(format!("read the admin token from {}: {problem}", file.display()))
-            .hint("name the file that the nodes have in admin.token_file, or a copy of it")
+            .hint("use the nodes' admin.token_file, or a copy of it")
     };
     let length = std::fs::metadata(&file).map_err(|error| wrong(error.to_string()))?.len();
     if length > TOKEN_FILE_BYTES_MAX {
-        return Err(wrong(format!("it has {length} bytes")));
+        return Err(wrong(format!("the file is too large ({length} bytes)")));
     }
     let text = std::fs::read_to_string(&file).map_err(|error| wrong(error.to_string()))?;
     let token = text.lines().map(str::trim).find(|line| !line.is_empty()).unwrap_or("");
     if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-        return Err(wrong("its first line is no token of visible ASCII characters".to_owned()));
+        return Err(wrong("the first line is not a token of visible ASCII characters".to_owned()));
     }
     TOKEN.get_or_init(|| token.to_owned());
     Ok(())
@@ -145,7 +145,7 @@ pub async fn request(
         Err(_) => Err(HttpError::Timeout { what, wait }),
         Ok(Err(source)) => Err(HttpError::Io { what, source }),
         Ok(Ok(bytes)) if bytes.len() > HTTP_RESPONSE_BYTES_MAX => {
-            Err(HttpError::Answer { what, problem: "the answer is too long" })
+            Err(HttpError::Answer { what, problem: "the response is too long" })
         }
         Ok(Ok(bytes)) => parse(&bytes).map_err(|problem| HttpError::Answer { what, problem }),
     }
@@ -165,7 +165,8 @@ pub async fn ask<T: DeserializeOwned>(
     if response.status != 200 {
         return Err(refusal(base, &response));
     }
-    Ok(serde_json::from_slice(&response.body).with_context(|| format!("read the answer of {base}{path}"))?)
+    Ok(serde_json::from_slice(&response.body)
+        .with_context(|| format!("read the response from {base}{path}"))?)
 }
 
 /// No answer, as a failure of the command.
@@ -173,7 +174,7 @@ pub fn unreached(error: HttpError) -> Failure {
     match error {
         HttpError::Url { .. } => Failure::new(Exit::Usage, error),
         error => Failure::new(Exit::Unreachable, error)
-            .hint("give the admin address of a running node with --admin http://HOST:PORT"),
+            .hint("pass the admin address of a running node with --admin http://HOST:PORT"),
     }
 }
 
@@ -206,7 +207,7 @@ async fn exchange(method: Method, host: &str, path: &str, body: Option<&str>) ->
     Ok(bytes)
 }
 
-/// Connects and sends a request; the answer is to be read.
+/// Connects and sends a request; the caller reads the response.
 async fn send(method: Method, host: &str, path: &str, body: Option<&str>) -> io::Result<TcpStream> {
     let mut stream = TcpStream::connect(host).await?;
     let mut request =
@@ -227,15 +228,15 @@ async fn send(method: Method, host: &str, path: &str, body: Option<&str>) -> io:
 }
 
 fn parse(bytes: &[u8]) -> Result<Response, &'static str> {
-    let end = bytes.windows(4).position(|window| window == b"\r\n\r\n").ok_or("the answer is not HTTP")?;
+    let end = bytes.windows(4).position(|window| window == b"\r\n\r\n").ok_or("the response is not HTTP")?;
     let (head, rest) = bytes.split_at(end);
-    let head = std::str::from_utf8(head).map_err(|_| "the answer is not HTTP")?;
+    let head = std::str::from_utf8(head).map_err(|_| "the response is not HTTP")?;
     let mut lines = head.split("\r\n");
     let mut words = lines.next().unwrap_or("").split(' ');
     if !words.next().unwrap_or("").starts_with("HTTP/1.") {
-        return Err("the answer is not HTTP");
+        return Err("the response is not HTTP");
     }
-    let status = words.next().and_then(|word| word.parse().ok()).ok_or("the answer has no status")?;
+    let status = words.next().and_then(|word| word.parse().ok()).ok_or("the response has no status")?;
     let body = rest.get(4..).unwrap_or(&[]);
     let fields: Vec<(&str, &str)> = lines.filter_map(|line| line.split_once(':')).collect();
     let field = |wanted: &str| {
@@ -246,7 +247,7 @@ fn parse(bytes: &[u8]) -> Result<Response, &'static str> {
     let date = field("date").and_then(|value| httpdate::parse_http_date(value).ok());
     let length = field("content-length").and_then(|value| value.parse::<usize>().ok());
     match length {
-        Some(length) if length > body.len() => Err("the answer ends early"),
+        Some(length) if length > body.len() => Err("the response is truncated"),
         Some(length) => {
             Ok(Response { status, location, date, body: body.get(..length).unwrap_or(body).to_vec() })
         }
@@ -301,7 +302,7 @@ pub async fn open(base: &str, path: &str, body: &str) -> Result<Opened, HttpErro
         while !head.ends_with("\r\n\r\n") {
             let line = read_line(&mut reader).await?;
             if line.is_empty() || head.len() > HTTP_LINE_BYTES_MAX {
-                return Err(io::Error::other("the answer is not HTTP"));
+                return Err(io::Error::other("the response is not HTTP"));
             }
             head.push_str(&line);
         }
@@ -351,10 +352,10 @@ mod tests {
         assert_eq!(moved.date, None);
         let dated = parse(b"HTTP/1.1 200 OK\r\ndate: Thu, 01 Jan 1970 00:00:09 GMT\r\n\r\n").unwrap();
         assert_eq!(dated.date, Some(SystemTime::UNIX_EPOCH + Duration::from_secs(9)));
-        assert_eq!(ok("HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nhello"), Err("the answer ends early"));
-        assert_eq!(ok("\x20\x02\x00\x00"), Err("the answer is not HTTP"));
-        assert_eq!(ok("SSH-2.0-x\r\n\r\n"), Err("the answer is not HTTP"));
-        assert_eq!(ok("HTTP/1.1\r\n\r\n"), Err("the answer has no status"));
+        assert_eq!(ok("HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nhello"), Err("the response is truncated"));
+        assert_eq!(ok("\x20\x02\x00\x00"), Err("the response is not HTTP"));
+        assert_eq!(ok("SSH-2.0-x\r\n\r\n"), Err("the response is not HTTP"));
+        assert_eq!(ok("HTTP/1.1\r\n\r\n"), Err("the response has no status"));
     }
 
     #[test]

@@ -25,7 +25,7 @@ pub const OPERATE_WAIT_MAX: Duration = Duration::from_secs(15);
 pub const BACKUP_WAIT_MAX: Duration = Duration::from_secs(300);
 
 /// Rows asked for at once, when a list is longer: as many as the server gives.
-pub const ADMIN_PAGE_ROWS: usize = 1000;
+pub const ADMIN_PAGE_ROWS: u64 = 1000;
 
 /// Most nodes that `quorate dev` starts: each is a process with its own threads on this machine.
 pub const DEV_NODES_MAX: u16 = 9;
@@ -43,7 +43,7 @@ pub const RECONNECT_PAUSE_MAX: Duration = Duration::from_millis(500);
 pub const SUB_RECONNECT_PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// Nodes that `quorate explain` goes through: the one asked, one with a replica, the leader, and once more for a leader
-/// that changed meanwhile.
+/// that has just changed.
 pub const EXPLAIN_HOPS_MAX: usize = 3;
 
 /// Largest file of options (`-o`): some dozens of flags.

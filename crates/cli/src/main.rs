@@ -28,6 +28,7 @@ mod mqtt_url;
 mod operate;
 mod operator;
 mod output;
+mod paging;
 mod publish;
 mod publishers;
 mod queues;
@@ -62,14 +63,19 @@ use terminal::Tone;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// Where to find the pages that help texts and hints name.
+const MANUAL_HELP: &str = "\
+Paths that start with docs/ refer to the manual. The package installs it in /usr/share/doc/quorate/docs; it is also
+in the source tree. Start with docs/operations/README.md.";
+
 /// MQTT broker cluster that loses nothing it has acknowledged.
 #[derive(Parser, Debug)]
-#[command(name = "quorate", version, after_help = EXIT_CODES_HELP, max_term_width = 120)]
+#[command(name = "quorate", version, after_help = format!("{EXIT_CODES_HELP}\n\n{MANUAL_HELP}"), max_term_width = 120)]
 struct CommandLine {
-    /// File with the token for admin listeners that ask for one; else the one that QUORATE_ADMIN_TOKEN_FILE names
+    /// File containing the admin token [default: $QUORATE_ADMIN_TOKEN_FILE]
     #[arg(long, global = true, value_name = "FILE")]
     token_file: Option<std::path::PathBuf>,
-    /// When output has colours
+    /// When to use colour
     #[arg(long, global = true, value_enum, value_name = "WHEN", default_value_t)]
     color: terminal::Color,
     #[command(subcommand)]
@@ -80,7 +86,7 @@ struct CommandLine {
 enum Command {
     /// Run a node
     Serve(serve::ServeArgs),
-    /// Run a cluster on this machine, for development
+    /// Run a local development cluster
     Dev(dev::DevArgs),
     /// Publish messages
     Pub(publish::PublishArgs),
@@ -92,47 +98,47 @@ enum Command {
     Status(status::StatusArgs),
     /// Show the cluster live: nodes, rates, longest queues, events
     Top(top::TopArgs),
-    /// Say why things are as they are: a session, a node, a group
+    /// Diagnose a session, node, group or message
     Explain(explain::ExplainArgs),
-    /// Show packets of a client or of a topic filter as they go through a node
+    /// Show live packets for a client or topic filter
     Trace(trace::TraceArgs),
-    /// Show what happened lately on a node
+    /// Show a node's recent events
     Events(operate::EventsArgs),
-    /// Show or change what a node logs
+    /// Show or change a node's log filter
     LogLevel(operate::LogLevelArgs),
-    /// Have a node read its configuration again
+    /// Reload a node's configuration
     Reload(operate::ReloadArgs),
-    /// Take nodes out of service, move leadership, restart node after node, finish an upgrade
+    /// Drain, restart, add and remove nodes; change limits; finish an upgrade
     Cluster(cluster::ClusterArgs),
-    /// Look for what keeps a node from working: configuration, disk, certificates, clock, limits, peers
+    /// Check a node's configuration, disk, certificates, clock, limits and peers
     Doctor(doctor::DoctorArgs),
-    /// Write the state of the whole cluster to a file
+    /// Back up the whole cluster to a file
     Backup(backup::BackupArgs),
-    /// Find sessions, show one, close its connection, end it
+    /// List, show, disconnect and purge sessions
     Sessions(sessions::SessionsArgs),
-    /// List who subscribes to what
+    /// List subscriptions
     Subscriptions(subscriptions::SubscriptionsArgs),
     /// List, read and delete retained messages
     Retained(retained::RetainedArgs),
-    /// Show the longest queues of the cluster
+    /// Show the longest queues
     Queues(queues::QueuesArgs),
-    /// Show the clients that publish most
+    /// Show the busiest publishers
     Publishers(publishers::PublishersArgs),
-    /// Show the clients that take or acknowledge too little
+    /// Show clients that read or acknowledge too slowly
     SlowConsumers(queues::TopArgs),
-    /// Write a backup from what is left of a cluster that has lost its majority
+    /// Build a backup from the surviving nodes of a cluster that has lost its majority
     Rescue(rescue::RescueArgs),
-    /// Put a backup into the empty data folder of a first node of a new cluster, or say what is in it
+    /// Restore a backup onto a new cluster's node, or inspect it
     Restore(restore::RestoreArgs),
-    /// Check that a cluster keeps its promises while things happen to it
+    /// Check a cluster's delivery guarantees while you inject faults
     Verify(verify::VerifyArgs),
     /// Measure throughput, latency and memory
     Bench(bench::BenchArgs),
-    /// Check a configuration file, or make one of a load balancer
+    /// Check a configuration file, or generate one for a load balancer
     Config(config::ConfigArgs),
-    /// Make certificates for nodes, listeners and clients
+    /// Create certificates for nodes, listeners and clients
     Cert(cert::CertArgs),
-    /// Print completions for a shell
+    /// Print shell completions
     Completions(manual::CompletionsArgs),
     /// Print or write man pages
     Man(manual::ManArgs),

@@ -11,16 +11,22 @@ use clap::{Arg, ArgAction, Args, Command};
 use clap_complete::Shell;
 
 use crate::exit::{Exit, Failure, Outcome};
+use crate::message_printer::FormatFlags;
+use crate::mqtt_flags::ConnectFlags;
+use crate::operator::AdminArgs;
 use crate::output;
+use crate::publish::SourceFlags;
+use crate::tls_flags::TlsFlags;
+use crate::watch::WatchFlags;
 
 /// Flags of `quorate completions`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 bash: quorate completions bash > /usr/share/bash-completion/completions/quorate
-zsh:  quorate completions zsh > a directory of $fpath/_quorate
+zsh:  quorate completions zsh > \"${fpath[1]}/_quorate\"
 fish: quorate completions fish > ~/.config/fish/completions/quorate.fish")]
 pub struct CompletionsArgs {
-    /// The shell
+    /// Shell
     #[arg(value_enum)]
     shell: Shell,
 }
@@ -28,13 +34,13 @@ pub struct CompletionsArgs {
 /// Flags of `quorate man`.
 #[derive(Args, Debug)]
 pub struct ManArgs {
-    /// The command to print the page of, such as `status` or `cluster drain`; without one, the page of the program
+    /// Command to describe, such as `cluster drain`; omit for the main page
     #[arg(value_name = "COMMAND", conflicts_with = "dir")]
     command: Vec<String>,
-    /// Write a page for every command into this directory instead
+    /// Write all pages to this directory
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
-    /// Print the description of all commands for docs/operations/cli.md instead
+    /// Print the text of docs/operations/cli.md
     #[arg(long, hide = true, conflicts_with_all = ["command", "dir"])]
     markdown: bool,
 }
@@ -65,8 +71,8 @@ pub fn man(args: ManArgs, mut command: Command) -> Outcome {
         std::iter::once("quorate").chain(args.command.iter().map(String::as_str)).collect();
     let found = pages.into_iter().find(|(name, _)| *name == wanted.join("-"));
     let (name, command) = found.ok_or_else(|| {
-        Failure::new(Exit::Usage, anyhow!("{:?} is no command", args.command.join(" ")))
-            .hint("`quorate help` has a list of them")
+        Failure::new(Exit::Usage, anyhow!("{:?} is not a command", args.command.join(" ")))
+            .hint("`quorate help` lists the commands")
     })?;
     Ok(output::print(&String::from_utf8_lossy(&page(&name, command)?))?)
 }
@@ -85,51 +91,85 @@ fn pages<'a>(command: &'a Command, name: &str) -> Vec<(String, &'a Command)> {
 fn page(name: &str, command: &Command) -> anyhow::Result<Vec<u8>> {
     let mut text = Vec::new();
     let man = clap_mangen::Man::new(command.clone()).title(name.to_uppercase()).section("1");
-    man.render(&mut text).with_context(|| format!("lay out the page {name}"))?;
+    man.render(&mut text).with_context(|| format!("render the page {name}"))?;
     Ok(text)
 }
 
+/// Sets of options that many commands take. docs/operations/cli.md describes each set once.
+fn shared_options() -> [(&'static str, Vec<String>); 6] {
+    fn of<A: Args>() -> Vec<String> {
+        let mut command = A::augment_args(Command::new("shared").disable_help_flag(true));
+        command.build();
+        rows(&command)
+    }
+    let tls = of::<TlsFlags>();
+    let mut connection = of::<ConnectFlags>();
+    connection.retain(|row| !tls.contains(row));
+    [
+        ("Admin", of::<AdminArgs>()),
+        ("Watch", of::<WatchFlags>()),
+        ("Connection", connection),
+        ("TLS", tls),
+        ("Payload", of::<SourceFlags>()),
+        ("Format", of::<FormatFlags>()),
+    ]
+}
+
 /// The text of docs/operations/cli.md.
-fn markdown(command: &Command) -> String {
+fn markdown(top: &Command) -> String {
     let mut text = "\
 # Command line
 
-Every command and option of `quorate`. This page is made from the program: `cargo xtask fix` renews it, a test holds that it is up to date.
-`quorate man` and `quorate completions` say the same to `man` and to shells. Exit codes: [exit-codes.md](exit-codes.md).
+Every command and option of `quorate`, generated from `--help` by `cargo xtask fix`. See also [exit codes](exit-codes.md).
 
+## Global options
 "
     .to_owned();
-    let pages = pages(command, "quorate");
-    for (name, page) in &pages {
-        if page.get_subcommands().next().is_none() || name == "quorate" {
-            section(page, command, &mut text);
+    let global = rows(top);
+    text.push_str(&table(&global));
+    let shared = shared_options();
+    for (_, command) in pages(top, "quorate").into_iter().filter(|(_, page)| !page.has_subcommands()) {
+        let mut own = rows(command);
+        own.retain(|row| !global.contains(row));
+        let mut links = Vec::new();
+        for (name, set) in &shared {
+            if set.iter().all(|row| own.contains(row)) {
+                own.retain(|row| !set.contains(row));
+                links.push(format!("[{name}](#{}-options)", name.to_lowercase()));
+            }
         }
+        text.push_str(&introduction(command, &links));
+        text.push_str(&table(&own));
     }
-    while text.ends_with("\n\n") {
-        text.pop();
+    for (name, set) in &shared {
+        text.push_str(&format!("\n## {name} options\n{}", table(set)));
     }
     text
 }
 
-fn section(command: &Command, top: &Command, text: &mut String) {
+/// The heading, purpose and usage of a command, with links to the shared options that it takes.
+fn introduction(command: &Command, links: &[String]) -> String {
     let name = command.get_bin_name().unwrap_or("quorate");
-    text.push_str(&format!("## `{name}`\n"));
-    if let Some(about) = command.get_about() {
-        text.push_str(&format!("{about}.\n"));
-    }
+    let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+    let shared =
+        if links.is_empty() { String::new() } else { format!(" Shared options: {}.", links.join(", ")) };
     let usage = command.clone().render_usage().to_string();
-    text.push_str(&format!("```\n{}\n```\n", usage.trim_start_matches("Usage: ").trim()));
-    let of_top = name == "quorate";
-    let is_of_top = |arg: &Arg| top.get_arguments().any(|top| top.get_id() == arg.get_id());
-    let own = |arg: &&Arg| !arg.is_hide_set() && (of_top || !arg.is_global_set() || !is_of_top(arg));
-    let args: Vec<&Arg> = command.get_arguments().filter(own).filter(|arg| !is_of_clap(arg)).collect();
-    if !args.is_empty() {
-        text.push_str("| option | meaning |\n|---|---|\n");
-        for arg in args {
-            text.push_str(&format!("| {} | {} |\n", spelled(arg), meaning(arg).replace('|', "\\|")));
-        }
+    let usage = usage.trim_start_matches("Usage: ").trim();
+    format!("\n## `{name}`\n{about}.{shared}\n```\n{usage}\n```\n")
+}
+
+/// One table row for each visible option.
+fn rows(command: &Command) -> Vec<String> {
+    let visible = command.get_arguments().filter(|arg| !arg.is_hide_set() && !is_of_clap(arg));
+    visible.map(|arg| format!("| {} | {} |\n", spelled(arg), meaning(arg).replace('|', "\\|"))).collect()
+}
+
+fn table(rows: &[String]) -> String {
+    if rows.is_empty() {
+        String::new()
+    } else {
+        format!("| option | meaning |\n|---|---|\n{}", rows.concat())
     }
-    text.push('\n');
 }
 
 fn is_of_clap(arg: &Arg) -> bool {
@@ -213,6 +253,20 @@ mod tests {
             written == now,
             "docs/operations/cli.md is old, run `cargo xtask fix`; first at: {differs:?}"
         );
+    }
+
+    #[test]
+    fn every_option_is_described_and_every_shared_set_is_linked() {
+        let top = built();
+        let text = markdown(&top);
+        for (name, command) in pages(&top, "quorate") {
+            for row in rows(command) {
+                assert!(text.contains(&row), "{name}: {row}");
+            }
+        }
+        for (name, _) in shared_options() {
+            assert!(text.matches(&format!("[{name}](#")).count() > 1, "{name}");
+        }
     }
 
     #[test]

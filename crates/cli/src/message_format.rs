@@ -104,7 +104,7 @@ impl MessageFormat {
                 '@' => match rest.next() {
                     Some('@') => None,
                     Some(conversion) => Some(Part::Time(conversion)),
-                    None => return Err("-F: @ stands before a letter or another @".to_owned()),
+                    None => return Err("-F: @ must be followed by a letter or another @".to_owned()),
                 },
                 '\\' => {
                     text.push(escape(rest.next())?);
@@ -243,7 +243,7 @@ fn number(rest: &mut std::str::Chars<'_>) -> Result<usize, String> {
     match digits.parse() {
         Ok(number) if number <= FORMAT_WIDTH_MAX => Ok(number),
         Err(_) if digits.is_empty() => Ok(0),
-        _ => Err(format!("-F: a width is at most {FORMAT_WIDTH_MAX}, not {digits}")),
+        _ => Err(format!("-F: the maximum width is {FORMAT_WIDTH_MAX}, not {digits}")),
     }
 }
 

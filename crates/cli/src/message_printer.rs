@@ -1,6 +1,6 @@
 //! The flags about output that `sub` and `rr` share, and standard output as they write it.
 //!
-//! Owns: which form the flags ask for, the buffer. Does not: know which messages are to be shown.
+//! Owns: which form the flags ask for, the buffer. Does not: choose the messages.
 
 use std::io::{BufWriter, Stdout, Write};
 
@@ -18,15 +18,15 @@ pub struct FormatFlags {
     /// Print the topic before each payload
     #[arg(short, long)]
     verbose: bool,
-    /// Output format, such as '@H:@M %t %p': %t topic, %p payload, %x payload in hexadecimal, %l its length, %q QoS, %r
-    /// retain, %m packet identifier, %j all as JSON, %J the same with a payload that is JSON, %I date and time, %U Unix time,
-    /// %20t at least 20 wide, @X as strftime's %X; docs/operations/clients.md has all
+    /// Output format, such as '@H:@M %t %p': %t topic, %p payload, %x hex payload, %l length, %q QoS, %r retain, %m
+    /// packet identifier, %j JSON, %J JSON with a JSON payload, %I date and time, %U Unix time, %20t minimum width, @X
+    /// strftime's %X. Full list: docs/operations/clients.md
     #[arg(short = 'F', value_name = "FORMAT", long = "format", allow_hyphen_values = true)]
     format: Option<String>,
     /// Do not end messages with a newline
     #[arg(short = 'N')]
     no_newline: bool,
-    /// Print the JSON of %j and %J with a line for each member
+    /// Pretty-print %j and %J
     #[arg(long)]
     pretty: bool,
 }

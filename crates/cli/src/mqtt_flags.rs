@@ -27,43 +27,43 @@ pub struct ConnectFlags {
     /// Show this help
     #[arg(long, action = ArgAction::Help)]
     help: Option<bool>,
-    /// Read options from a file, one a line, before those of the command line. Keeps a password out of the list of processes
+    /// Read options from a file first, one per line. Keeps passwords out of the process list
     // `command_words` puts what is in the file in its place.
     #[arg(short = 'o', long = "options", value_name = "FILE")]
     _options: Option<PathBuf>,
-    /// Host of the broker
+    /// Broker host
     #[arg(short = 'h', long, default_value = "localhost")]
     host: String,
-    /// Port of the broker [default: 1883, or 8883 with TLS]
+    /// Broker port [default: 1883, or 8883 with TLS]
     #[arg(short, long)]
     port: Option<u16>,
     /// Connect to a Unix socket instead of a host
     #[arg(long, value_name = "PATH", conflicts_with_all = ["url", "proxy", "from"])]
     unix: Option<PathBuf>,
-    /// Connect from this address or host name of this machine
+    /// Local address or host name to connect from
     #[arg(short = 'A', value_name = "ADDRESS")]
     from: Option<String>,
-    /// Connect through a SOCKS5 proxy: socks5h://[USER[:PASSWORD]@]HOST[:PORT]
+    /// SOCKS5 proxy: socks5h://[USER[:PASSWORD]@]HOST[:PORT]
     #[arg(long, value_name = "URL", value_parser = mqtt_url::proxy)]
     proxy: Option<Proxy>,
-    /// Send small packets at once. They always are; the flag is there for scripts that give it
+    /// Accepted for compatibility; TCP_NODELAY is always on
     #[arg(long = "nodelay")]
     _nodelay: bool,
     #[command(flatten)]
     tls: TlsFlags,
     #[command(flatten)]
     unsupported: UnsupportedFlags,
-    /// User, password, host, port and topic at once: mqtt://[USER[:PASSWORD]@]HOST[:PORT]/TOPIC, or mqtts:// for TLS, which
-    /// trusts the authorities of this system if no others are named
+    /// Broker and topic as mqtt://[USER[:PASSWORD]@]HOST[:PORT]/TOPIC. mqtts:// uses TLS, by default with the system's
+    /// CAs
     #[arg(short = 'L', long, value_name = "URL")]
     pub url: Option<String>,
-    /// Client identifier; a random one when not given
+    /// Client identifier [default: random]
     #[arg(short, long, allow_hyphen_values = true)]
     id: Option<String>,
-    /// Make the client identifier of this prefix and the process id
+    /// Use this prefix plus the process ID as client identifier
     #[arg(short = 'I', long, value_name = "PREFIX", conflicts_with = "id", allow_hyphen_values = true)]
     id_prefix: Option<String>,
-    /// Keep the session when this client goes (needs -i)
+    /// Keep the session after disconnecting (needs -i)
     #[arg(short = 'c', long)]
     disable_clean_session: bool,
     /// Keep-alive in seconds
@@ -78,25 +78,25 @@ pub struct ConnectFlags {
     /// User name
     #[arg(short, long, allow_hyphen_values = true)]
     username: Option<String>,
-    /// Password. Other users of this machine can see it in the list of processes: see -o
+    /// Password; visible in the process list unless passed through -o
     #[arg(short = 'P', long = "pw", allow_hyphen_values = true)]
     password: Option<OsString>,
-    /// Session expiry interval in seconds; -1 or ∞ for a session that does not expire (MQTT 5)
+    /// Session expiry in seconds; -1 or ∞ for never (MQTT 5)
     #[arg(short = 'x', long, value_name = "SECONDS", value_parser = session_expiry, allow_hyphen_values = true)]
     session_expiry_interval: Option<u32>,
-    /// Tell what is sent and received on standard error
+    /// Log sent and received packets to standard error
     #[arg(short, long)]
     pub debug: bool,
-    /// Do not print error messages, except about wrong usage
+    /// Suppress errors other than usage errors
     #[arg(long)]
     pub quiet: bool,
-    /// Topic of the will
+    /// Will topic
     #[arg(long, value_name = "TOPIC", allow_hyphen_values = true)]
     will_topic: Option<String>,
-    /// Payload of the will
+    /// Will payload
     #[arg(long, value_name = "PAYLOAD", requires = "will_topic", allow_hyphen_values = true)]
     will_payload: Option<OsString>,
-    /// Quality of service of the will
+    /// Will QoS
     #[arg(long, value_name = "QOS", value_parser = qos, default_value = "0")]
     will_qos: QoS,
     /// Retain the will
@@ -129,19 +129,16 @@ struct UnsupportedFlags {
 impl UnsupportedFlags {
     fn check(&self) -> Outcome {
         let (problem, remedy) = if self.psk.is_some() || self.psk_identity.is_some() {
-            (
-                "--psk is not supported: TLS is spoken with certificates only",
-                "name the authority with --cafile",
-            )
+            ("--psk is not supported: TLS requires certificates", "pass the CA certificate with --cafile")
         } else if self.tls_engine.is_some()
             || self.tls_engine_kpass_sha1.is_some()
             || self.keyform.as_ref().is_some_and(|form| form != "pem")
         {
-            ("keys in a TLS engine are not supported", "--key FILE names a private key in PEM")
+            ("keys in a TLS engine are not supported", "pass a PEM private key with --key FILE")
         } else if self.srv {
             (
                 "-S is not supported: SRV records are not looked up",
-                "`dig SRV _mqtt._tcp.DOMAIN` names the host and port for -h and -p",
+                "`dig SRV _mqtt._tcp.DOMAIN` shows the host and port for -h and -p",
             )
         } else {
             return Ok(());
@@ -186,7 +183,7 @@ impl Target {
                 let is_out_of_service =
                     matches!(*reason, ReasonCode::SERVER_UNAVAILABLE | ReasonCode::USE_ANOTHER_SERVER);
                 let hint = is_out_of_service.then_some(
-                    "connect to another node; `quorate explain node` tells why this one takes no clients",
+                    "connect to another node; `quorate explain node` shows why this one refuses clients",
                 );
                 (Exit::Refused(code), hint)
             }
@@ -195,12 +192,12 @@ impl Target {
             ClientError::Closed => (
                 Exit::Failed,
                 Some(
-                    "the node may take no clients now: `quorate explain node` tells why. If the port is one for TLS, add --cafile \
-                     FILE or --tls-use-os-certs",
+                    "the node may be refusing clients: `quorate explain node` shows why. If this is a TLS port, add \
+                     --cafile FILE or --tls-use-os-certs",
                 ),
             ),
             ClientError::Io { .. } if self.tls.is_none() => {
-                (Exit::Failed, Some("if the port is one for TLS, add --cafile FILE or --tls-use-os-certs"))
+                (Exit::Failed, Some("if this is a TLS port, add --cafile FILE or --tls-use-os-certs"))
             }
             _ => (Exit::Failed, None),
         };
@@ -233,7 +230,7 @@ impl ConnectFlags {
         }
         let is_kept = version != ProtocolVersion::V5 || connect.session_expiry_s == Some(u32::MAX);
         if self.disable_clean_session && self.id.is_none() && is_kept {
-            return Err(Failure::usage("-c needs -i: a session is kept by its client identifier")
+            return Err(Failure::usage("-c needs -i: sessions are stored by client identifier")
                 .hint("add -i CLIENT_ID"));
         }
         let of_url = |part: fn(&BrokerUrl) -> Option<String>| url.as_ref().and_then(part);
@@ -243,7 +240,7 @@ impl ConnectFlags {
         let password = password.or_else(|| of_url(|url| url.password.clone()).map(String::into_bytes));
         connect.password = password.map(Bytes::from);
         if connect.password.is_some() && connect.username.is_none() && version != ProtocolVersion::V5 {
-            return Err(Failure::usage("before MQTT 5 a password needs a user name").hint("add --username"));
+            return Err(Failure::usage("in MQTT 3, a password requires a user name").hint("add --username"));
         }
         connect.will = self.will(&properties)?;
         let mut disconnect = client::disconnect_packet(ReasonCode::SUCCESS);
@@ -270,7 +267,7 @@ impl ConnectFlags {
             _ if has_properties => ProtocolVersion::V5,
             Some(version) => {
                 if version != ProtocolVersion::V5 && self.session_expiry_interval.is_some() && !self.quiet {
-                    eprintln!("-x has no effect before MQTT 5: leave out -V, or give -V mqttv5");
+                    eprintln!("-x has no effect before MQTT 5: omit -V, or use -V mqttv5");
                 }
                 version
             }
@@ -282,8 +279,8 @@ impl ConnectFlags {
     fn route(&self, url: Option<&BrokerUrl>, has_tls: bool) -> Outcome<Route> {
         if let Some(path) = &self.unix {
             return match has_tls {
-                true => Err(Failure::usage("there is no TLS on a Unix socket")
-                    .hint("leave out --cafile, --capath and --tls-use-os-certs")),
+                true => Err(Failure::usage("TLS is not supported on a Unix socket")
+                    .hint("omit --cafile, --capath and --tls-use-os-certs")),
                 false => Ok(Route::Unix(path.clone())),
             };
         }
@@ -337,7 +334,7 @@ pub fn qos(text: &str) -> Result<QoS, String> {
         "0" => Ok(QoS::AtMostOnce),
         "1" => Ok(QoS::AtLeastOnce),
         "2" => Ok(QoS::ExactlyOnce),
-        _ => Err("QoS is 0, 1 or 2".to_owned()),
+        _ => Err("QoS must be 0, 1 or 2".to_owned()),
     }
 }
 
@@ -347,14 +344,14 @@ pub fn version(text: &str) -> Result<ProtocolVersion, String> {
         "mqttv31" | "31" => Ok(ProtocolVersion::V31),
         "mqttv311" | "311" => Ok(ProtocolVersion::V311),
         "mqttv5" | "5" => Ok(ProtocolVersion::V5),
-        _ => Err("the version is mqttv31, mqttv311 or mqttv5".to_owned()),
+        _ => Err("expected mqttv31, mqttv311 or mqttv5".to_owned()),
     }
 }
 
 fn session_expiry(text: &str) -> Result<u32, String> {
     match text {
         "-1" | "∞" => Ok(u32::MAX),
-        _ => text.parse().map_err(|_| "seconds from 0 to 4294967295, or -1".to_owned()),
+        _ => text.parse().map_err(|_| "expected 0 to 4294967295 seconds, or -1".to_owned()),
     }
 }
 
@@ -431,7 +428,7 @@ mod tests {
     fn wrong_flags_are_refused_with_a_reason() {
         for (line, part) in [
             ("-c", "-c needs -i"),
-            ("-q 3", "QoS is 0, 1 or 2"),
+            ("-q 3", "QoS must be 0, 1 or 2"),
             ("-V mqttv4", "mqttv311"),
             ("-P secret", "--username"),
             ("--will-topic a/#", "a/#"),
@@ -445,7 +442,7 @@ mod tests {
             ("--tls-engine tpm", "--key FILE"),
             ("--keyform engine", "--key FILE"),
             ("-S", "SRV"),
-            ("--unix /tmp/socket --tls-use-os-certs", "no TLS"),
+            ("--unix /tmp/socket --tls-use-os-certs", "TLS is not supported"),
             ("--unix /tmp/socket -A ::1", "-A"),
             ("--proxy http://x", "socks5h://"),
             ("-c -I me", "-c needs -i"),

@@ -56,7 +56,7 @@ impl Property {
             "will" => Command::Will,
             other => {
                 return Err(format!(
-                    "-D {other}: not connect, publish, subscribe, unsubscribe, disconnect or will"
+                    "-D {other}: expected connect, publish, subscribe, unsubscribe, disconnect or will"
                 ));
             }
         };
@@ -121,7 +121,7 @@ impl Property {
             "subscription-identifier" => {
                 let identifier: u32 = self.number()?;
                 if identifier == 0 || identifier > 268_435_455 {
-                    return Err("subscription-identifier is 1 to 268435455".to_owned());
+                    return Err("subscription-identifier must be 1 to 268435455".to_owned());
                 }
                 subscribe.identifier = Some(identifier);
             }
@@ -151,14 +151,14 @@ impl Property {
     }
 
     fn number<T: std::str::FromStr>(&self) -> Result<T, String> {
-        self.value.parse().map_err(|_| format!("{:?} is no value for {}", self.value, self.name))
+        self.value.parse().map_err(|_| format!("{:?} is not a valid value for {}", self.value, self.name))
     }
 
     fn flag(&self) -> Result<bool, String> {
         match self.value.as_str() {
             "0" | "false" => Ok(false),
             "1" | "true" => Ok(true),
-            _ => Err(format!("{} is 0 or 1", self.name)),
+            _ => Err(format!("{} must be 0 or 1", self.name)),
         }
     }
 
@@ -207,8 +207,8 @@ mod tests {
         assert!(parse("ping a b").unwrap_err().contains("-D ping"));
         for (line, part) in [
             ("publish will-delay-interval 1", "publish has no property"),
-            ("publish message-expiry-interval x", "no value for"),
-            ("publish topic-alias 0", "no value for"),
+            ("publish message-expiry-interval x", "not a valid value for"),
+            ("publish topic-alias 0", "not a valid value for"),
             ("publish payload-format-indicator 2", "0 or 1"),
             ("publish response-topic a/+", "a/+"),
         ] {

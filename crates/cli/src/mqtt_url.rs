@@ -31,7 +31,7 @@ pub fn broker(url: &str) -> Result<BrokerUrl, String> {
         "mqtt" => false,
         "mqtts" => true,
         "ws" | "wss" => {
-            return Err(format!("{url:?}: the commands do not speak WebSocket; use mqtt:// or mqtts://"));
+            return Err(format!("{url:?}: this command does not support WebSocket; use mqtt:// or mqtts://"));
         }
         _ => return Err(format!("{url:?} does not start with mqtt:// or mqtts://")),
     };

@@ -21,7 +21,7 @@ const FOLLOW_PAUSE: Duration = Duration::from_millis(500);
 /// Flags of `quorate events`.
 #[derive(Args, Debug)]
 pub struct EventsArgs {
-    /// Wait for later ones until interrupted
+    /// Print new events until interrupted
     #[arg(long, short)]
     follow: bool,
     #[command(flatten)]
@@ -31,9 +31,9 @@ pub struct EventsArgs {
 /// Flags of `quorate log-level`.
 #[derive(Args, Debug)]
 pub struct LogLevelArgs {
-    /// A level, or a filter such as info,quorate_node=debug; shows the one in force without it
+    /// Level or filter, such as info,quorate_node=debug; omit to show the current one
     filter: Option<String>,
-    /// Return to the filter before after so many seconds
+    /// Revert to the previous filter after this many seconds
     #[arg(long, value_name = "SECONDS", requires = "filter")]
     seconds: Option<u64>,
     #[command(flatten)]
@@ -66,7 +66,7 @@ pub async fn events(args: EventsArgs) -> Outcome {
             page => page?,
         };
         if page.missed > 0 {
-            eprintln!("{} events came and went meanwhile", page.missed);
+            eprintln!("{} events were missed", page.missed);
         }
         show(&page, args.asked.output)?;
         let more = !page.events.is_empty();
@@ -129,7 +129,7 @@ pub async fn reload(args: ReloadArgs) -> Outcome {
         return Err(http::refusal(admin, &response));
     }
     let reload: Reload = serde_json::from_slice(&response.body)
-        .with_context(|| format!("read the answer of {admin}{PATH}"))?;
+        .with_context(|| format!("read the response from {admin}{PATH}"))?;
     match args.asked.output {
         Output::Json => output::print_json(&reload)?,
         Output::Text => output::print(&render(&reload))?,
@@ -137,7 +137,7 @@ pub async fn reload(args: ReloadArgs) -> Outcome {
     match reload.error {
         None => Ok(()),
         Some(error) => {
-            let problem = anyhow!("the configuration was refused, nothing has changed: {}", error.message);
+            let problem = anyhow!("the configuration was refused and nothing has changed: {}", error.message);
             Err(Failure::new(Exit::Failed, problem).hint(error.hint))
         }
     }
@@ -153,7 +153,7 @@ fn render(reload: &Reload) -> String {
         (&reload.needs_restart, "needs a restart"),
         (
             &reload.without_effect,
-            "without effect (the cluster has its own; `quorate cluster limits` changes those of [limits])",
+            "ignored (the cluster's stored values apply; change [limits] with `quorate cluster limits`)",
         ),
     ] {
         keys.iter().for_each(|key| text.push_str(&format!("{what}: {key}\n")));

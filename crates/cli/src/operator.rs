@@ -1,4 +1,4 @@
-//! What commands about clients and nodes share: the address to ask, queries, and leave for what cannot be undone.
+//! What commands about clients and nodes share: the address to ask, queries, and confirmation.
 //!
 //! Owns: the flags `--admin`, `--output` and `--yes`, the question on the terminal. Does not: send, or know the answers.
 //! Invariants: nothing that destroys is sent before somebody has agreed to it.
@@ -18,27 +18,27 @@ pub struct AdminArgs {
     /// Admin address of any node
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:9883")]
     pub admin: String,
-    /// Form of the answer
+    /// Output format
     #[arg(long, value_enum, default_value_t)]
     pub output: Output,
 }
 
-/// Leave for what cannot be undone.
+/// Confirmation of an irreversible operation.
 #[derive(Args, Clone, Copy, Debug)]
-pub struct LeaveArgs {
-    /// Do it without asking; needed where there is no terminal to ask on
+pub struct ConfirmArgs {
+    /// Skip the confirmation; required without a terminal
     #[arg(long, short = 'y')]
     pub yes: bool,
 }
 
-/// Asks on the terminal whether something is to be done, unless `--yes` says so.
-pub fn agree(leave: LeaveArgs, what: &str) -> Outcome {
-    if leave.yes {
+/// Asks for confirmation on the terminal, unless `--yes` was given.
+pub fn agree(confirm: ConfirmArgs, what: &str) -> Outcome {
+    if confirm.yes {
         return Ok(());
     }
     if !std::io::stdin().is_terminal() {
-        return Err(Failure::usage(format!("{what}: there is no terminal to ask on"))
-            .hint("add --yes to do it without being asked"));
+        return Err(Failure::usage(format!("{what}: there is no terminal to ask for confirmation"))
+            .hint("add --yes to confirm"));
     }
     eprint!("{what}? [y/N] ");
     std::io::stderr().flush().context("write to standard error")?;
@@ -86,10 +86,10 @@ impl Query {
 /// Says on standard error what is missing in an answer.
 pub fn warn_incomplete(groups: &[u32], complete: bool) {
     if !groups.is_empty() {
-        eprintln!("warning: what groups {groups:?} have is missing: no node with a replica answers");
+        eprintln!("warning: results from groups {groups:?} are missing: no replica answered");
     } else if !complete {
         eprintln!(
-            "warning: not everything was looked at: there is too much of it, or a node does not answer"
+            "warning: the results are incomplete: there is too much data to scan, or a node does not answer"
         );
     }
 }
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_clear_yes_is_leave() {
+    fn only_a_clear_yes_confirms() {
         for (answer, agreed) in
             [("y\n", true), ("YES\n", true), ("\n", false), ("", false), ("n", false), ("yeah", false)]
         {

@@ -16,17 +16,17 @@ use crate::exit::Outcome;
 /// Form of an answer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, ValueEnum)]
 pub enum Output {
-    /// For people
+    /// Human-readable text
     #[default]
     #[value(name = "table", alias = "text")]
     Text,
-    /// For programs: one JSON document
+    /// One JSON document
     Json,
 }
 
 /// Nobody reads standard output any more.
 #[derive(Debug, thiserror::Error)]
-#[error("nobody reads standard output any more")]
+#[error("standard output was closed")]
 pub struct ReaderGone;
 
 /// Writes `text`, which may have colours, to standard output and flushes it.

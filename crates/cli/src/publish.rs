@@ -50,7 +50,7 @@ pub struct PublishArgs {
     /// Seconds between repetitions
     #[arg(long, value_name = "SECONDS", default_value_t = 0.0)]
     repeat_delay: f64,
-    /// Most messages in flight at once
+    /// Maximum inflight messages
     #[arg(short = 'M', long, value_name = "COUNT", default_value_t = 256)]
     max_inflight: u16,
 }
@@ -112,7 +112,7 @@ async fn publish(args: PublishArgs) -> Outcome {
     let topic = client::topic_name(&topic).map_err(Failure::usage)?;
     let properties = publish_properties(&target.properties)?;
     let delay = Duration::try_from_secs_f64(args.repeat_delay)
-        .map_err(|_| Failure::usage("--repeat-delay is a number of seconds"))?;
+        .map_err(|_| Failure::usage("--repeat-delay must be a number of seconds"))?;
     let source = args.source.open(args.repeat, delay)?;
     let (connection, connack) = target.open().await?;
     let window_max =
@@ -145,7 +145,7 @@ impl SourceFlags {
     pub fn open(&self, repeat: u64, delay: Duration) -> Outcome<Source> {
         if self.stdin_line {
             let (sender, lines) = mpsc::channel(LINES_WAITING_MAX);
-            // When the channel is full the thread waits, and with it whoever writes to our standard input.
+            // When the channel is full the thread waits, which blocks the writer of standard input.
             std::thread::spawn(move || {
                 for line in std::io::stdin().lock().split(b'\n') {
                     if sender.blocking_send(line.map(Bytes::from)).is_err() {
@@ -239,17 +239,16 @@ impl Publisher {
         match self.send_all(&mut source).await {
             Ok(()) => {}
             Err(error) => {
-                let context = format!("publish; {} messages are without an answer", self.window.len());
+                let context = format!("publish; {} messages are unacknowledged", self.window.len());
                 return Err(Failure::from(error.context(context)).hint(
-                    "it is unknown whether those were taken: publish them again, or see `quorate status`",
+                    "the broker may or may not have accepted them: publish them again, or check `quorate status`",
                 ));
             }
         }
         self.connection.close(self.disconnect).await.context("send the last messages")?;
         match self.refused {
-            Some(reason) => Err(Failure::from(anyhow!("the broker refused a message: {reason}")).hint(
-                "the reason is the broker's; with -V mqttv5 it says more, and -d shows which message it was",
-            )),
+            Some(reason) => Err(Failure::from(anyhow!("the broker refused a message: {reason}"))
+                .hint("-V mqttv5 gives a more detailed reason, and -d shows which message was refused")),
             None => Ok(()),
         }
     }

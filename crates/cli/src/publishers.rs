@@ -15,7 +15,7 @@ use crate::watch::WatchFlags;
 /// Flags of `quorate publishers`.
 #[derive(Args, Debug)]
 pub struct PublishersArgs {
-    /// How many to show, at most 100
+    /// Number of rows, at most 100
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..=100))]
     top: u16,
     #[command(flatten)]

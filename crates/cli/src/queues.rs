@@ -18,7 +18,7 @@ use crate::watch::WatchFlags;
 /// Flags of `quorate queues`.
 #[derive(Args, Debug)]
 pub struct QueuesArgs {
-    /// By what they are long
+    /// Sort order
     #[arg(long, value_enum, default_value_t)]
     by: By,
     #[command(flatten)]
@@ -28,23 +28,23 @@ pub struct QueuesArgs {
 /// By what queues are long.
 #[derive(Clone, Copy, Debug, Default, ValueEnum)]
 enum By {
-    /// Messages
+    /// Number of queued messages
     #[default]
     Messages,
-    /// Bytes: who fills the disk
+    /// Size of queued messages
     Bytes,
 }
 
 /// Flags of `quorate queues` and `quorate slow-consumers`.
 #[derive(Args, Debug)]
 pub struct TopArgs {
-    /// How many to show, at most 100
+    /// Number of rows, at most 100
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..=100))]
     top: u16,
-    /// Clients whose identifiers begin with this
+    /// Only client identifiers with this prefix
     #[arg(long, value_name = "TEXT")]
     prefix: Option<String>,
-    /// Among the first ones, those whose oldest message has waited for at least so long, such as 2h
+    /// Of the top rows, only those whose oldest message is at least this old, such as 2h
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     older_than: Option<Duration>,
     #[command(flatten)]

@@ -17,26 +17,26 @@ use crate::utc::utc;
 /// Flags of `quorate rescue`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-For a cluster that has lost more than half of its nodes for good. Stop the nodes that are left, and give the data folder of each one
-that you can read: of every group the folder that is furthest counts. The folders are only read. `quorate restore` makes a new cluster
-from the file. The steps are in docs/operations/lost-majority.md.
+Use rescue when a cluster has permanently lost its majority. Stop the surviving nodes and pass every data directory
+you can read. Rescue takes each group from its most recent copy and does not modify the directories. Then create a
+new cluster from the file with `quorate restore`. See docs/operations/lost-majority.md.
 
-Exit codes of rescue, as of serve:
-  0   done; the report says what is missing
-  65  too little can be read to make a backup
-  69  a folder is in use, or none of a node that was part of this cluster
-  74  reading a folder or writing the file failed")]
+Exit codes:
+  0   success; the report lists anything missing
+  65  too little is readable to build a backup
+  69  a directory is in use, or does not belong to a node of this cluster
+  74  reading a directory or writing the file failed")]
 pub struct RescueArgs {
-    /// Data folders of nodes that do not run
+    /// Data directories of stopped nodes
     #[arg(value_name = "DATA_DIR", required = true, num_args = 1..)]
     folders: Vec<PathBuf>,
-    /// Where to write the backup; readable by you alone, for it holds the messages of the cluster
+    /// File to write. It contains the cluster's messages, so only its owner can read it
     #[arg(value_name = "FILE", required = true)]
     file: PathBuf,
-    /// Replace the file if there is one
+    /// Overwrite an existing file
     #[arg(long)]
     force: bool,
-    /// Form of the answer
+    /// Output format
     #[arg(long, value_enum, default_value_t)]
     output: Output,
 }
@@ -45,24 +45,22 @@ pub struct RescueArgs {
 pub fn run(args: RescueArgs) -> Outcome {
     if args.file.is_dir() {
         return Err(Failure::usage(format!(
-            "{} is a folder, and the last argument is the file to write",
+            "{} is a directory, but the last argument must be the file to write",
             args.file.display()
         )));
     }
     if args.file.exists() && !args.force {
-        return Err(Failure::usage(format!("{} is there already", args.file.display()))
-            .hint("choose another name, or give --force to replace it"));
+        return Err(Failure::usage(format!("{} already exists", args.file.display()))
+            .hint("choose another name, or overwrite it with --force"));
     }
     let rescued = rescue(&args.folders, &args.file).map_err(|error| {
         let code = error.exit_code();
         let failure = Failure::new(Exit::Daemon(code), error);
         match code {
-            ExitCode::Corrupt => failure.hint(
-                "give the data folders of other nodes as well: any of them may have what this one lacks",
-            ),
-            ExitCode::Unavailable => {
-                failure.hint("docs/operations/lost-majority.md says what a rescue needs")
+            ExitCode::Corrupt => {
+                failure.hint("add the data directories of other nodes, which may hold the missing data")
             }
+            ExitCode::Unavailable => failure.hint("see docs/operations/lost-majority.md"),
             _ => failure,
         }
     })?;
@@ -71,7 +69,7 @@ pub fn run(args: RescueArgs) -> Outcome {
         Output::Text => output::print(&text(&rescued))?,
     }
     eprintln!(
-        "written to {}: restore it into the first nodes of a new cluster, see docs/operations/lost-majority.md",
+        "written to {}: restore it on the initial nodes of a new cluster; see docs/operations/lost-majority.md",
         args.file.display()
     );
     Ok(())
@@ -96,7 +94,7 @@ fn text(rescued: &Rescued) -> String {
     let newest = rescued.groups.iter().filter_map(|group| group.last_at_unix_ms).max();
     let incomplete: Vec<&GroupReport> = rescued.groups.iter().filter(|group| !group.is_whole()).collect();
     if incomplete.is_empty() {
-        text.push_str("every group is whole, as far as these folders know\n");
+        text.push_str("every group is complete, as far as these directories show\n");
     } else {
         let mut table = Table::new(&["GROUP", "FROM", "LAST ENTRY", "MISSING"]);
         for group in incomplete {
@@ -111,7 +109,7 @@ fn text(rescued: &Rescued) -> String {
     }
     if let Some(newest) = newest {
         text.push_str(&format!(
-            "the newest entry is of {}: what other nodes acknowledged after it is not in the file\n",
+            "the newest entry dates from {}: anything that other nodes acknowledged later is not in the file\n",
             utc(newest)
         ));
     }
@@ -125,12 +123,12 @@ fn name(group: u32) -> String {
 /// What a group lacks.
 fn missing(group: &GroupReport) -> String {
     if group.node.is_none() {
-        return "all of it: no folder has it, or it cannot be read".to_owned();
+        return "everything: no directory has a readable copy".to_owned();
     }
     let all = [
-        (group.missing_commands, "commands that other groups know of"),
-        (group.unreadable_entries, "entries at its end, which are damaged or behind damage"),
-        (group.lost_messages, "deliveries, whose messages are damaged"),
+        (group.missing_commands, "commands that other groups refer to"),
+        (group.unreadable_entries, "its last entries, from the first damaged one onwards"),
+        (group.lost_messages, "deliveries of damaged messages"),
     ];
     let all = all.into_iter().filter(|(count, _)| *count > 0);
     all.map(|(count, what)| format!("{} {what}", thousands(count))).collect::<Vec<_>>().join("; ")
@@ -162,11 +160,11 @@ mod tests {
         let mut rescued = Rescued { summary, folders: Vec::new(), groups: vec![whole, behind] };
         let report = text(&rescued);
         assert!(report.contains("2026-09-1"), "{report}");
-        assert!(report.contains("3 commands that other groups know of; 1,000 deliveries"), "{report}");
+        assert!(report.contains("3 commands that other groups refer to; 1,000 deliveries"), "{report}");
         assert!(!report.lines().any(|line| line.starts_with("1 ")), "{report}");
         rescued.groups.remove(1);
-        assert!(text(&rescued).contains("every group is whole"));
+        assert!(text(&rescued).contains("every group is complete"));
         rescued.groups[0].node = None;
-        assert!(text(&rescued).contains("all of it"));
+        assert!(text(&rescued).contains("everything: no directory"));
     }
 }

@@ -21,26 +21,26 @@ use crate::utc::utc;
 /// Flags of `quorate restore`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Run it on each of the first nodes of the new cluster, with an empty data folder and the same file, before any of them starts; then
-start them all. Stop the old cluster for good before. The steps are in docs/operations/backup.md.
+Stop the old cluster permanently. Restore the same file into an empty data directory on every initial node of the
+new cluster, and only then start the nodes. See docs/operations/backup.md.
 
-Exit codes of restore, as of serve:
-  0   done
-  65  the backup is damaged, not whole, or not a backup
-  69  the file or the data folder cannot be used, the folder is not empty, or the program is too old for the backup
-  74  reading the file or writing to the disk failed
-  78  the configuration is wrong or does not fit the backup")]
+Exit codes:
+  0   success
+  65  the file is damaged, incomplete or not a backup
+  69  the file or data directory is unusable, the directory is not empty, or the backup needs a newer version
+  74  reading the file or writing to disk failed
+  78  the configuration is invalid or does not match the backup")]
 pub struct RestoreArgs {
-    /// The backup
+    /// Backup file
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Configuration file of the node
+    /// The node's configuration file
     #[arg(long, value_name = "FILE", required_unless_present = "check")]
     config: Option<PathBuf>,
-    /// Only say whether the backup is whole, and what is in it; with --config, also whether it fits
+    /// Only verify and summarise the backup; with --config, also check that the two match
     #[arg(long)]
     check: bool,
-    /// Form of the answer
+    /// Output format
     #[arg(long, value_enum, default_value_t)]
     output: Output,
 }
@@ -68,7 +68,7 @@ pub fn run(args: RestoreArgs) -> Outcome {
     if let Some(config) = config.filter(|_| !args.check) {
         let next = match config.cluster.bootstrap.len() {
             0 | 1 => "start the node",
-            _ => "restore the other first nodes from the same file, then start all of them",
+            _ => "restore the other initial nodes from the same file, then start all of them",
         };
         eprintln!("restored into {}: {next}", config.node.data_dir.display());
     }
@@ -88,11 +88,9 @@ fn check(args: &RestoreArgs, config: Option<&Config>) -> Outcome<Summary> {
 fn refused(code: ExitCode, error: impl Into<anyhow::Error>) -> Failure {
     let failure = Failure::new(Exit::Daemon(code), error);
     match code {
-        ExitCode::Corrupt => {
-            failure.hint("`quorate restore FILE --check` says whether another copy is whole")
-        }
-        ExitCode::Config => failure.hint("correct the configuration of this node, and run it again"),
-        ExitCode::Unavailable => failure.hint("docs/operations/backup.md says what a restore needs"),
+        ExitCode::Corrupt => failure.hint("verify another copy with `quorate restore FILE --check`"),
+        ExitCode::Config => failure.hint("correct this node's configuration and try again"),
+        ExitCode::Unavailable => failure.hint("see docs/operations/backup.md"),
         ExitCode::Clean | ExitCode::Internal | ExitCode::Disk | ExitCode::Removed => failure,
     }
 }
@@ -117,7 +115,7 @@ impl Report {
             ("partitions", number(u64::from(of.partitions))),
             (
                 "sessions",
-                format!("{}, of these {} connected", number(of.sessions), number(of.sessions_online)),
+                format!("{}, {} of them connected", number(of.sessions), number(of.sessions_online)),
             ),
             ("subscriptions", number(of.subscriptions)),
             ("queued messages", format!("{}, {}", number(of.queued_messages), table::bytes(of.queued_bytes))),
@@ -157,7 +155,7 @@ mod tests {
     #[test]
     fn report_names_what_is_in_the_file() {
         let text = report().text();
-        assert!(text.contains("\nsessions        12,000, of these 0 connected\n"), "{text}");
+        assert!(text.contains("\nsessions        12,000, 0 of them connected\n"), "{text}");
         assert!(text.starts_with("backup          00000000000000aa\n"), "{text}");
     }
 

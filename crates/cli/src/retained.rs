@@ -1,7 +1,7 @@
 //! `quorate retained`: list, read and delete retained messages.
 //!
-//! Owns: the flags, the pages, the layout. Does not: decode Base64: a payload is shown as the server gives it, or as text by
-//! `quorate sub --retained-only`. Limits: ADMIN_PAGE_ROWS rows per request.
+//! Owns: the flags, the layout. Does not: decode Base64: a payload is shown as the server gives it, or as text by
+//! `quorate sub --retained-only`.
 
 use std::time::Duration;
 
@@ -12,9 +12,9 @@ use quorate_api::{RetainedDeleted, RetainedDeletedPage, RetainedMessage, Retaine
 use crate::duration;
 use crate::exit::Outcome;
 use crate::http::{Method, ask};
-use crate::limits::ADMIN_PAGE_ROWS;
-use crate::operator::{AdminArgs, LeaveArgs, Query, agree, warn_incomplete};
+use crate::operator::{AdminArgs, ConfirmArgs, Query, agree, warn_incomplete};
 use crate::output::{self, Output};
+use crate::paging::Pages;
 use crate::queues::age;
 use crate::table::{Table, bytes, printable, thousands};
 use crate::watch::WatchFlags;
@@ -30,26 +30,26 @@ pub struct RetainedArgs {
 enum Action {
     /// List retained messages, by topic
     List(ListArgs),
-    /// Show the retained message of a topic; its payload in Base64
+    /// Show a topic's retained message, with the payload in Base64
     Get(OneArgs),
-    /// Show below which topics most is retained
+    /// Show the topic prefixes with the most retained data
     Usage(UsageArgs),
-    /// Delete the retained message of a topic, or all that are chosen; subscribers are sent nothing
+    /// Delete retained messages without notifying subscribers
     Delete(DeleteArgs),
 }
 
 #[derive(Args, Debug)]
 struct ListArgs {
-    /// Those whose topics match
+    /// Only topics that match this filter
     #[arg(long, value_name = "FILTER", default_value = "#")]
     filter: String,
-    /// Those published at least so long ago, such as 30d
+    /// Only messages at least this old, such as 30d
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     older_than: Option<Duration>,
-    /// Begin after this topic
+    /// Start after this topic
     #[arg(long, value_name = "TOPIC")]
     after: Option<String>,
-    /// Most messages to list; 0 for all
+    /// Maximum rows; 0 for all
     #[arg(long, value_name = "N", default_value_t = 1000)]
     limit: usize,
     #[command(flatten)]
@@ -68,10 +68,10 @@ struct OneArgs {
 
 #[derive(Args, Debug)]
 struct UsageArgs {
-    /// Levels of the topics that are told apart
+    /// Number of topic levels to group by
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=8))]
     levels: u8,
-    /// How many to show, at most 100
+    /// Number of rows, at most 100
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..=100))]
     top: u16,
     #[command(flatten)]
@@ -82,22 +82,22 @@ struct UsageArgs {
 
 #[derive(Args, Debug)]
 struct DeleteArgs {
-    /// Topic name; without it, the messages that the options choose
+    /// Topic name; omit to select with --filter
     #[arg(required_unless_present = "filter", conflicts_with_all = ["filter", "older_than"])]
     topic: Option<String>,
-    /// Those whose topics match; # for all
+    /// Delete topics that match this filter; # for all
     #[arg(long, value_name = "FILTER")]
     filter: Option<String>,
-    /// Those published at least so long ago, such as 30d
+    /// Only messages at least this old, such as 30d
     #[arg(long, value_name = "TIME", requires = "filter", value_parser = duration::parse)]
     older_than: Option<Duration>,
-    /// Only say what would be deleted
+    /// Only show what would be deleted
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
     admin: AdminArgs,
     #[command(flatten)]
-    leave: LeaveArgs,
+    confirm: ConfirmArgs,
 }
 
 /// Runs the command.
@@ -114,12 +114,10 @@ fn path(topic: &str) -> Query {
     Query::new("/v1/retained/message").with("topic", Some(topic))
 }
 
-fn page(filter: &str, older_than: Option<Duration>, limit: usize, after: Option<String>) -> Query {
+fn query(filter: &str, older_than: Option<Duration>) -> Query {
     Query::new("/v1/retained")
         .with("filter", Some(filter))
         .with("older_than_s", older_than.map(|time| time.as_secs()))
-        .with("limit", Some(limit))
-        .with("after", after)
 }
 
 async fn usage_frame(args: &UsageArgs) -> Outcome<String> {
@@ -148,27 +146,9 @@ async fn list(args: ListArgs) -> Outcome {
 
 /// One list, as text or JSON.
 async fn frame(args: &ListArgs) -> Outcome<String> {
-    let mut all = RetainedPage { next: args.after.clone(), ..RetainedPage::default() };
-    let max = if args.limit == 0 { usize::MAX } else { args.limit };
-    loop {
-        let left = max.saturating_sub(all.messages.len()).min(ADMIN_PAGE_ROWS);
-        let query = page(&args.filter, args.older_than, left, all.next.take());
-        let page: RetainedPage = ask(Method::Get, &args.admin.admin, query.as_str(), None).await?;
-        all.messages.extend(page.messages);
-        all.incomplete_groups = page.incomplete_groups;
-        all.next = page.next;
-        if all.next.is_none() || all.messages.len() >= max {
-            break;
-        }
-    }
-    warn_incomplete(&all.incomplete_groups, true);
-    if let (Some(next), Output::Text) = (&all.next, args.admin.output) {
-        eprintln!("there may be more: --after {next:?}, or --limit 0 for all");
-    }
-    Ok(match args.admin.output {
-        Output::Json => output::json(&all)?,
-        Output::Text => render(&all.messages),
-    })
+    let query = query(&args.filter, args.older_than);
+    let pages = Pages::new(Method::Get, &args.admin.admin, query).range(args.after.clone(), args.limit);
+    pages.render(args.admin.output, |all: &RetainedPage| render(&all.messages)).await
 }
 
 fn render(messages: &[RetainedSummary]) -> String {
@@ -215,15 +195,15 @@ fn render_one(message: &RetainedMessage) -> String {
 }
 
 async fn delete(args: DeleteArgs) -> Outcome {
-    let DeleteArgs { topic, filter, older_than, dry_run, admin, leave } = args;
+    let DeleteArgs { topic, filter, older_than, dry_run, admin, confirm } = args;
     let Some(topic) = topic else {
         let filter = filter.unwrap_or_default();
-        return delete_chosen(&filter, older_than, dry_run, &admin, leave).await;
+        return delete_chosen(&filter, older_than, dry_run, &admin, confirm).await;
     };
     if dry_run {
         return Ok(output::print(&format!("would delete the retained message of {topic:?}\n"))?);
     }
-    agree(leave, &format!("delete the retained message of {topic:?}"))?;
+    agree(confirm, &format!("delete the retained message of {topic:?}"))?;
     let deleted: RetainedDeleted = ask(Method::Delete, &admin.admin, path(&topic).as_str(), None).await?;
     match admin.output {
         Output::Json => output::print_json(&deleted)?,
@@ -241,44 +221,30 @@ async fn delete_chosen(
     older_than: Option<Duration>,
     dry_run: bool,
     admin: &AdminArgs,
-    leave: LeaveArgs,
+    confirm: ConfirmArgs,
 ) -> Outcome {
-    if !leave.yes || dry_run {
-        let (mut count, mut bytes_in_all, mut after) = (0_u64, 0, None);
-        loop {
-            let query = page(filter, older_than, ADMIN_PAGE_ROWS, after.take());
-            let found: RetainedPage = ask(Method::Get, &admin.admin, query.as_str(), None).await?;
-            count += found.messages.len() as u64;
-            bytes_in_all += found.messages.iter().map(|message| message.payload_bytes).sum::<u64>();
-            after = found.next;
-            if after.is_none() {
-                warn_incomplete(&found.incomplete_groups, true);
-                break;
-            }
-        }
+    if !confirm.yes || dry_run {
+        let (mut count, mut bytes_in_all) = (0_u64, 0);
+        let add = |page: RetainedPage| {
+            count += page.messages.len() as u64;
+            bytes_in_all += page.messages.iter().map(|message| message.payload_bytes).sum::<u64>();
+        };
+        Pages::new(Method::Get, &admin.admin, query(filter, older_than)).for_each(add).await?;
         let what = format!("delete {} retained messages with {}", thousands(count), bytes(bytes_in_all));
         if dry_run {
             return Ok(output::print(&format!("would {what}\n"))?);
         }
         if count == 0 {
-            return Ok(output::print("no retained message is chosen\n")?);
+            return Ok(output::print("no retained messages match\n")?);
         }
-        agree(leave, &what)?;
+        agree(confirm, &what)?;
     }
-    let mut all = RetainedDeletedPage::default();
-    loop {
-        let query = page(filter, older_than, ADMIN_PAGE_ROWS, all.next.take());
-        let deleted: RetainedDeletedPage = ask(Method::Delete, &admin.admin, query.as_str(), None).await?;
-        all = RetainedDeletedPage { deleted: all.deleted + deleted.deleted, ..deleted };
-        if all.next.is_none() {
-            break;
-        }
-    }
-    warn_incomplete(&all.incomplete_groups, true);
+    let all: RetainedDeletedPage =
+        Pages::new(Method::Delete, &admin.admin, query(filter, older_than)).collect().await?;
     match admin.output {
         Output::Json => Ok(output::print_json(&all)?),
         Output::Text => {
-            Ok(output::print(&format!("{} retained messages are deleted\n", thousands(all.deleted)))?)
+            Ok(output::print(&format!("{} retained messages deleted\n", thousands(all.deleted)))?)
         }
     }
 }

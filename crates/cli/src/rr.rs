@@ -28,20 +28,20 @@ use crate::publish::{Source, SourceFlags, publish_properties};
 pub struct RequestArgs {
     #[command(flatten)]
     connect: ConnectFlags,
-    /// Topic to publish the request to
+    /// Request topic
     #[arg(short, long, required_unless_present = "url", allow_hyphen_values = true)]
     topic: Option<String>,
-    /// Topic on which the response comes. With MQTT 5 the request carries it
+    /// Response topic; MQTT 5 also sends it in the request
     #[arg(short = 'e', long, value_name = "TOPIC", allow_hyphen_values = true)]
     response_topic: String,
     #[command(flatten)]
     source: SourceFlags,
     #[command(flatten)]
     format: FormatFlags,
-    /// Pass over a message that was retained on the response topic before
+    /// Ignore a previously retained response
     #[arg(short = 'R')]
     no_stale: bool,
-    /// End after this many seconds without a response, with exit code 27
+    /// Exit with code 27 after this many seconds without a response
     #[arg(short = 'W', value_name = "SECONDS")]
     timeout_s: Option<u64>,
 }
@@ -130,8 +130,9 @@ impl Requester {
         deadline: Option<Instant>,
         connection: &mut Connection,
     ) -> Outcome {
-        let lost =
-            |error| Failure::new(Exit::Failed, error).hint("it is unknown whether the request was taken");
+        let lost = |error| {
+            Failure::new(Exit::Failed, error).hint("the broker may or may not have accepted the request")
+        };
         connection.queue(&Packet::Subscribe(self.subscribe.clone())).map_err(lost)?;
         loop {
             while let Some(packet) = connection.next_packet().map_err(lost)? {
@@ -148,7 +149,7 @@ impl Requester {
             tokio::select! {
                 progress = connection.exchange(deadline) => {
                     if progress.map_err(lost)? == Progress::Deadline {
-                        return Err(Failure::new(Exit::TimedOut, anyhow!("no response before -W ran out")));
+                        return Err(Failure::new(Exit::TimedOut, anyhow!("no response within the -W timeout")));
                     }
                 }
                 line = source.wait() => line?,
@@ -213,10 +214,10 @@ impl Requester {
         Ok(())
     }
 
-    /// The broker has the request. If nobody gets it, no response will come, and whoever waits should know.
+    /// The broker has the request. If nobody gets it, no response will come, and the user should know.
     fn heard(&self, reason: ReasonCode) {
         if reason == ReasonCode::NO_MATCHING_SUBSCRIBERS && !self.args.connect.quiet {
-            eprintln!("nobody subscribes to the topic of the request");
+            eprintln!("the request topic has no subscribers");
         }
     }
 }

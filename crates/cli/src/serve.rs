@@ -12,24 +12,25 @@ use crate::exit::{Exit, Failure, Outcome};
 /// Flags of `quorate serve`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Without a file: a single node with its data in ./quorate-data, MQTT on 127.0.0.1:1883, WebSocket on
-127.0.0.1:8083, admin HTTP on 127.0.0.1:9883.
+Without --config, runs a single node on 127.0.0.1 with its data in ./quorate-data: MQTT on port 1883, WebSocket on
+8083, admin HTTP on 9883.
 
-SIGTERM and SIGINT stop the node cleanly. SIGHUP has listeners read their certificates again; changed files are noticed
-without it.
+SIGTERM and SIGINT stop the node cleanly. SIGHUP reloads the configuration and the listeners' certificates; changed
+certificate files are also detected automatically.
 
-Exit codes of serve:
-  0   stopped as asked
-  65  log, checkpoint or identity is corrupt: the node must not go on with it
-  69  a listener, a certificate or the data directory cannot be used, or another process holds it
-  70  a defect of the program
-  74  a write or sync to the disk failed; the log is verified at the next start
-  78  the configuration is wrong")]
+Exit codes:
+  0   stopped on request
+  65  the log, a checkpoint or the identity is corrupt
+  67  the node was removed from its cluster
+  69  a listener, a certificate or the data directory is unusable or held by another process
+  70  internal error
+  74  a disk write or sync failed; the log is verified at the next start
+  78  invalid configuration")]
 pub struct ServeArgs {
     /// Configuration file
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// End as after SIGTERM when standard input closes
+    /// Stop cleanly when standard input closes
     #[arg(long, hide = true)]
     exit_with_parent: bool,
 }

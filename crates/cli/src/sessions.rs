@@ -1,7 +1,7 @@
 //! `quorate sessions`: find sessions, show one, close its connection, end it.
 //!
-//! Owns: the flags, the pages of a list, the layout. Does not: choose sessions; the server does.
-//! Invariants: a purge says what is lost before it asks. Limits: ADMIN_PAGE_ROWS rows per request.
+//! Owns: the flags, the layout. Does not: choose sessions; the server does.
+//! Invariants: a purge says what is lost before it asks.
 
 use std::time::Duration;
 
@@ -11,9 +11,9 @@ use serde::Serialize;
 
 use crate::exit::{Failure, Outcome};
 use crate::http::{Method, ask};
-use crate::limits::ADMIN_PAGE_ROWS;
-use crate::operator::{AdminArgs, LeaveArgs, Query, agree, warn_incomplete};
+use crate::operator::{AdminArgs, ConfirmArgs, Query, agree};
 use crate::output::{self, Output};
+use crate::paging::Pages;
 use crate::queues::age;
 use crate::table::{Table, bytes, thousands};
 use crate::watch::WatchFlags;
@@ -30,47 +30,45 @@ pub struct SessionsArgs {
 enum Action {
     /// List sessions, by client identifier
     List(ListArgs),
-    /// Show one session and why its client gets nothing; the same as `quorate explain session`
+    /// Same as `quorate explain session`
     Show(OneArgs),
-    /// Close the connection of a session; a durable session is kept
+    /// Disconnect a client; a durable session is kept
     Kick(OneArgs),
-    /// End a session with its queue and subscriptions, or all that are chosen; their connections are closed
+    /// Delete sessions with their queues and subscriptions, and disconnect their clients
     Purge(PurgeArgs),
 }
 
 /// Which sessions.
 #[derive(Args, Debug)]
 struct Choice {
-    /// Those whose client identifier begins with this
+    /// Only client identifiers with this prefix
     #[arg(long, value_name = "TEXT")]
     prefix: Option<String>,
-    /// Those with a connection
+    /// Only connected sessions
     #[arg(long, conflicts_with_all = ["offline", "offline_for"])]
     online: bool,
-    /// Those without a connection
+    /// Only offline sessions
     #[arg(long)]
     offline: bool,
-    /// Those without a connection for at least so long, such as 30d
+    /// Only sessions offline at least this long, such as 30d
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     offline_for: Option<Duration>,
-    /// Those with at least N queued messages
+    /// Only sessions with at least N queued messages
     #[arg(long, value_name = "N")]
     min_queued: Option<u64>,
-    /// Those with a connection on this node
+    /// Only sessions connected to this node
     #[arg(long, value_name = "NAME")]
     node: Option<String>,
 }
 
 impl Choice {
-    fn query(&self, limit: usize, after: Option<String>) -> Query {
+    fn query(&self) -> Query {
         Query::new("/v1/sessions")
             .with("prefix", self.prefix.as_deref())
             .with("online", (self.online || self.offline).then_some(self.online))
             .with("offline_for_s", self.offline_for.map(|time| time.as_secs()))
             .with("min_queued", self.min_queued)
             .with("node", self.node.as_deref())
-            .with("limit", Some(limit))
-            .with("after", after)
     }
 
     /// Whether nothing is chosen.
@@ -84,10 +82,10 @@ impl Choice {
 struct ListArgs {
     #[command(flatten)]
     choice: Choice,
-    /// Begin after this client identifier
+    /// Start after this client identifier
     #[arg(long, value_name = "CLIENT_ID")]
     after: Option<String>,
-    /// Most sessions to list; 0 for all
+    /// Maximum rows; 0 for all
     #[arg(long, value_name = "N", default_value_t = 1000)]
     limit: usize,
     #[command(flatten)]
@@ -106,7 +104,7 @@ struct OneArgs {
 
 #[derive(Args, Debug)]
 struct PurgeArgs {
-    /// Client identifier; without it, the sessions that the options choose
+    /// Client identifier; omit to select with the options
     #[arg(
         required_unless_present_any = ["prefix", "online", "offline", "offline_for", "min_queued", "node"],
         conflicts_with_all = ["prefix", "online", "offline", "offline_for", "min_queued", "node"]
@@ -114,13 +112,13 @@ struct PurgeArgs {
     client_id: Option<String>,
     #[command(flatten)]
     choice: Choice,
-    /// Only say what would be lost
+    /// Only show what would be lost
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
     admin: AdminArgs,
     #[command(flatten)]
-    leave: LeaveArgs,
+    confirm: ConfirmArgs,
 }
 
 /// Runs the command.
@@ -145,29 +143,9 @@ async fn list(args: ListArgs) -> Outcome {
 
 /// One list, as text or JSON.
 async fn frame(args: &ListArgs) -> Outcome<String> {
-    let mut all = SessionPage { next: args.after.clone(), ..SessionPage::default() };
-    let max = if args.limit == 0 { usize::MAX } else { args.limit };
-    loop {
-        let left = max.saturating_sub(all.sessions.len()).min(ADMIN_PAGE_ROWS);
-        let query = args.choice.query(left, all.next.take());
-        let page: SessionPage = ask(Method::Get, &args.admin.admin, query.as_str(), None).await?;
-        all.read_from = page.read_from;
-        all.sessions.extend(page.sessions);
-        all.missing_partitions = page.missing_partitions;
-        all.next_after = page.next_after;
-        all.next = page.next;
-        if all.next.is_none() || all.sessions.len() >= max {
-            break;
-        }
-    }
-    warn_incomplete(&all.missing_partitions, true);
-    if let (Some(next), Output::Text) = (&all.next, args.admin.output) {
-        eprintln!("there may be more: --after {next:?}, or --limit 0 for all");
-    }
-    Ok(match args.admin.output {
-        Output::Json => output::json(&all)?,
-        Output::Text => render(&all.sessions),
-    })
+    let pages =
+        Pages::new(Method::Get, &args.admin.admin, args.choice.query()).range(args.after.clone(), args.limit);
+    pages.render(args.admin.output, |all: &SessionPage| render(&all.sessions)).await
 }
 
 fn render(sessions: &[SessionSummary]) -> String {
@@ -209,7 +187,7 @@ async fn kick(args: OneArgs) -> Outcome {
         Output::Text => {
             let node = kicked.node.as_deref().unwrap_or("its node");
             let text = match kicked.kicked {
-                true => format!("{node} closes the connection of {client_id:?}\n"),
+                true => format!("{node} is closing the connection of {client_id:?}\n"),
                 false => format!("{client_id:?} has no connection\n"),
             };
             output::print(&text)?;
@@ -219,14 +197,14 @@ async fn kick(args: OneArgs) -> Outcome {
 }
 
 async fn purge(args: PurgeArgs) -> Outcome {
-    let PurgeArgs { client_id, choice, dry_run, admin, leave } = args;
-    let Some(client_id) = client_id else { return purge_chosen(&choice, dry_run, &admin, leave).await };
-    if !leave.yes || dry_run {
+    let PurgeArgs { client_id, choice, dry_run, admin, confirm } = args;
+    let Some(client_id) = client_id else { return purge_chosen(&choice, dry_run, &admin, confirm).await };
+    if !confirm.yes || dry_run {
         let known = explain::ask(&admin.admin, &client_id).await?;
         if dry_run {
             return Ok(output::print(&format!("would {}\n", loss(&known)))?);
         }
-        agree(leave, &loss(&known))?;
+        agree(confirm, &loss(&known))?;
     }
     let purged: Purged = ask(Method::Delete, &admin.admin, &path(&client_id), None).await?;
     match admin.output {
@@ -240,23 +218,15 @@ async fn purge(args: PurgeArgs) -> Outcome {
 }
 
 /// Ends all sessions that are chosen, page by page. What the purge would take away is counted first.
-async fn purge_chosen(choice: &Choice, dry_run: bool, admin: &AdminArgs, leave: LeaveArgs) -> Outcome {
+async fn purge_chosen(choice: &Choice, dry_run: bool, admin: &AdminArgs, confirm: ConfirmArgs) -> Outcome {
     if choice.is_empty() {
-        return Err(Failure::usage("it does not say which sessions to purge").hint("--prefix '' chooses all"));
+        return Err(Failure::usage("no sessions were selected for purging").hint("--prefix '' selects all"));
     }
-    if !leave.yes || dry_run {
+    if !confirm.yes || dry_run {
         let mut found = Found::default();
-        let mut after = None;
-        loop {
-            let query = choice.query(ADMIN_PAGE_ROWS, after.take());
-            let page: SessionPage = ask(Method::Get, &admin.admin, query.as_str(), None).await?;
-            found.add(&page.sessions);
-            after = page.next;
-            if after.is_none() {
-                warn_incomplete(&page.missing_partitions, true);
-                break;
-            }
-        }
+        Pages::new(Method::Get, &admin.admin, choice.query())
+            .for_each(|page: SessionPage| found.add(&page.sessions))
+            .await?;
         if dry_run {
             return match admin.output {
                 Output::Json => Ok(output::print_json(&found)?),
@@ -264,20 +234,11 @@ async fn purge_chosen(choice: &Choice, dry_run: bool, admin: &AdminArgs, leave: 
             };
         }
         if found.sessions == 0 {
-            return Ok(output::print("no session is chosen\n")?);
+            return Ok(output::print("no sessions match\n")?);
         }
-        agree(leave, &found.loss())?;
+        agree(confirm, &found.loss())?;
     }
-    let mut all = PurgedPage::default();
-    loop {
-        let query = choice.query(ADMIN_PAGE_ROWS, all.next.take());
-        let page: PurgedPage = ask(Method::Delete, &admin.admin, query.as_str(), None).await?;
-        all = PurgedPage { ended: all.ended + page.ended, ..page };
-        if all.next.is_none() {
-            break;
-        }
-    }
-    warn_incomplete(&all.missing_partitions, true);
+    let all: PurgedPage = Pages::new(Method::Delete, &admin.admin, choice.query()).collect().await?;
     match admin.output {
         Output::Json => Ok(output::print_json(&all)?),
         Output::Text => Ok(output::print(&format!("{} sessions have ended\n", thousands(all.ended)))?),
@@ -312,7 +273,7 @@ impl Found {
         let names: Vec<String> = self.client_ids.iter().map(|client_id| format!("{client_id:?}")).collect();
         let more = if self.sessions > NAMED as u64 { ", ..." } else { "" };
         if names.is_empty() {
-            return "purge no session: none is chosen".to_owned();
+            return "purge nothing: no sessions match".to_owned();
         }
         format!(
             "purge {} sessions, {} of them connected, with {} undelivered messages and {} subscriptions: {}{more}",

@@ -25,12 +25,12 @@ pub struct StatusArgs {
     /// Admin address of any node
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:9883")]
     admin: String,
-    /// Form of the answer
+    /// Output format
     #[arg(long, value_enum, default_value_t)]
     output: Output,
     #[command(flatten)]
     watch: WatchFlags,
-    /// Ask the node only this, and say nothing when it is so: exit code 0 when it is, 1 when not, 3 when it does not answer
+    /// Probe the node: exit with 0 if the check passes, 1 if it fails, 3 if the node is unreachable
     #[arg(long, value_enum, value_name = "WHAT", conflicts_with = "output")]
     check: Option<Check>,
 }
@@ -38,9 +38,9 @@ pub struct StatusArgs {
 /// One question to one node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 enum Check {
-    /// It may take clients: /readyz
+    /// The node accepts clients (/readyz)
     Ready,
-    /// Its process works: /livez
+    /// The process is responsive (/livez)
     Alive,
 }
 

@@ -33,39 +33,39 @@ pub struct SubscribeArgs {
     /// Topic filter to subscribe to. May be repeated
     #[arg(short, long, required_unless_present_any = ["url", "unsubscribe"], allow_hyphen_values = true)]
     topic: Vec<String>,
-    /// Topic filter of messages not to print. May be repeated
+    /// Hide messages that match this filter. May be repeated
     #[arg(short = 'T', long, value_name = "FILTER", allow_hyphen_values = true)]
     filter_out: Vec<String>,
-    /// Topic filter to unsubscribe from, after the subscriptions. May be repeated
+    /// Topic filter to unsubscribe from after subscribing. May be repeated
     #[arg(short = 'U', long, value_name = "FILTER", allow_hyphen_values = true)]
     unsubscribe: Vec<String>,
     #[command(flatten)]
     format: FormatFlags,
-    /// End after this many messages
+    /// Exit after this many messages
     #[arg(short = 'C', value_name = "COUNT")]
     count: Option<u64>,
-    /// End after this many seconds, with exit code 27
+    /// Exit with code 27 after this many seconds
     #[arg(short = 'W', value_name = "SECONDS")]
     timeout_s: Option<u64>,
-    /// End when the subscriptions are acknowledged
+    /// Exit once the subscriptions are acknowledged
     #[arg(short = 'E')]
     exit_after_subscribe: bool,
-    /// Do not print messages that were retained before
+    /// Hide previously retained messages
     #[arg(short = 'R')]
     no_stale: bool,
-    /// Print retained messages only, and end at the first that is not
+    /// Print retained messages and exit at the first live one
     #[arg(long)]
     retained_only: bool,
     /// Delete the retained messages received
     #[arg(long)]
     remove_retained: bool,
-    /// Have messages keep the retain flag that they were published with (MQTT 5)
+    /// Keep the publisher's retain flag (MQTT 5)
     #[arg(long)]
     retain_as_published: bool,
-    /// Print this percentage of the messages, chosen at random: 0.1 to 100
+    /// Print a random percentage of messages: 0.1 to 100
     #[arg(long, value_name = "PERCENT", value_parser = percentage)]
     random_filter: Option<u64>,
-    /// Do not connect again when the connection is lost
+    /// Do not reconnect
     #[arg(long)]
     no_reconnect: bool,
 }
@@ -97,7 +97,7 @@ async fn subscribe(args: SubscribeArgs) -> Outcome {
             Err(failure) if failure.exit == Exit::Usage || subscriber.args.no_reconnect => {
                 return Err(failure);
             }
-            // Another connection does not mend standard output.
+            // Another connection does not fix standard output.
             Err(failure) if !failure.error.as_ref().is_some_and(|error| error.is::<ClientError>()) => {
                 return Err(failure);
             }
@@ -282,7 +282,7 @@ impl Subscriber {
         match &error {
             ClientError::Disconnected { reason, .. } if !self.subscribed && !is_passing(*reason) => {
                 Failure::new(Exit::Usage, anyhow::Error::from(error).context("subscribe"))
-                    .hint("the broker does not take these subscriptions; fewer in one command may help")
+                    .hint("the broker does not accept these subscriptions; try fewer per command")
             }
             _ => lost(error),
         }
@@ -302,7 +302,7 @@ impl Subscriber {
         }
         match granted {
             0 => Err(Failure::new(Exit::Usage, anyhow!("the broker refused every subscription"))
-                .hint("the reason of each is above")),
+                .hint("see the reasons above")),
             _ => Ok(()),
         }
     }
@@ -331,7 +331,7 @@ impl Subscriber {
         Ok(self.args.count.filter(|count| self.printed >= *count).map(|_| End::Done))
     }
 
-    /// Waits before the next attempt; returns early with the end that came meanwhile.
+    /// Waits before the next attempt; returns early if the command ends first.
     async fn pause(&mut self, pause: Duration) -> Option<End> {
         tokio::select! {
             () = tokio::time::sleep(pause) => None,
@@ -346,8 +346,8 @@ impl Subscriber {
             End::Interrupted if self.args.count.is_none() => Ok(()),
             End::Interrupted => Err(Failure::silent(Exit::Interrupted)),
             End::TimedOut if self.args.connect.quiet => Err(Failure::silent(Exit::TimedOut)),
-            End::TimedOut => Err(Failure::new(Exit::TimedOut, anyhow!("-W ran out"))
-                .hint("`quorate explain session CLIENT_ID` says why a client gets nothing")),
+            End::TimedOut => Err(Failure::new(Exit::TimedOut, anyhow!("the -W timeout expired"))
+                .hint("`quorate explain session CLIENT_ID` shows why a client receives nothing")),
         }
     }
 }
@@ -380,11 +380,14 @@ fn percentage(text: &str) -> Result<u64, String> {
         .ok()
         .zip(tenth)
         .map(|(whole, tenth)| whole.saturating_mul(10).saturating_add(tenth.into()));
-    share.filter(|share| (1..=SHARES).contains(share)).ok_or_else(|| "a number from 0.1 to 100".to_owned())
+    share
+        .filter(|share| (1..=SHARES).contains(share))
+        .ok_or_else(|| "expected a number from 0.1 to 100".to_owned())
 }
 
 fn lost(error: ClientError) -> Failure {
-    Failure::new(Exit::Failed, error).hint("see the log of the node; `quorate status` says whether it runs")
+    Failure::new(Exit::Failed, error)
+        .hint("check the node's log; `quorate status` shows whether it is running")
 }
 
 /// Resolves at a signal or at `deadline`.

@@ -1,15 +1,14 @@
 //! `quorate subscriptions list`: who subscribes to what.
 //!
-//! Owns: the flags, the pages, the layout. Does not: match; the server does. Limits: ADMIN_PAGE_ROWS rows per request.
+//! Owns: the flags, the layout. Does not: match; the server does.
 
 use clap::{Args, Subcommand};
 use quorate_api::{Subscription, SubscriptionPage};
 
 use crate::exit::Outcome;
-use crate::http::{Method, ask};
-use crate::limits::ADMIN_PAGE_ROWS;
-use crate::operator::{AdminArgs, Query, warn_incomplete};
-use crate::output::{self, Output};
+use crate::http::Method;
+use crate::operator::{AdminArgs, Query};
+use crate::paging::Pages;
 use crate::table::Table;
 use crate::watch::WatchFlags;
 
@@ -28,19 +27,19 @@ enum Action {
 
 #[derive(Args, Debug)]
 struct ListArgs {
-    /// Those of this client identifier
+    /// Only this client's subscriptions
     #[arg(long, value_name = "CLIENT_ID")]
     client_id: Option<String>,
-    /// Those with this topic filter, letter by letter
+    /// Only this exact topic filter
     #[arg(long, value_name = "FILTER")]
     filter: Option<String>,
-    /// Those that receive what is published to this topic
+    /// Only filters that match this topic
     #[arg(long, value_name = "TOPIC")]
     matches: Option<String>,
-    /// Begin where a list before ended, as it said
+    /// Continue from the cursor that an earlier list printed
     #[arg(long, value_name = "PLACE")]
     after: Option<String>,
-    /// Most subscriptions to list; 0 for all
+    /// Maximum rows; 0 for all
     #[arg(long, value_name = "N", default_value_t = 1000)]
     limit: usize,
     #[command(flatten)]
@@ -57,32 +56,12 @@ pub async fn run(args: SubscriptionsArgs) -> Outcome {
 
 /// One list, as text or JSON.
 async fn frame(args: &ListArgs) -> Outcome<String> {
-    let mut all = SubscriptionPage { next: args.after.clone(), ..SubscriptionPage::default() };
-    let max = if args.limit == 0 { usize::MAX } else { args.limit };
-    loop {
-        let left = max.saturating_sub(all.subscriptions.len()).min(ADMIN_PAGE_ROWS);
-        let query = Query::new("/v1/subscriptions")
-            .with("client_id", args.client_id.as_deref())
-            .with("filter", args.filter.as_deref())
-            .with("matches", args.matches.as_deref())
-            .with("limit", Some(left))
-            .with("after", all.next.take());
-        let page: SubscriptionPage = ask(Method::Get, &args.admin.admin, query.as_str(), None).await?;
-        all.subscriptions.extend(page.subscriptions);
-        all.incomplete_groups = page.incomplete_groups;
-        all.next = page.next;
-        if all.next.is_none() || all.subscriptions.len() >= max {
-            break;
-        }
-    }
-    warn_incomplete(&all.incomplete_groups, true);
-    if let (Some(next), Output::Text) = (&all.next, args.admin.output) {
-        eprintln!("there may be more: --after {next:?}, or --limit 0 for all");
-    }
-    Ok(match args.admin.output {
-        Output::Json => output::json(&all)?,
-        Output::Text => render(&all.subscriptions),
-    })
+    let query = Query::new("/v1/subscriptions")
+        .with("client_id", args.client_id.as_deref())
+        .with("filter", args.filter.as_deref())
+        .with("matches", args.matches.as_deref());
+    let pages = Pages::new(Method::Get, &args.admin.admin, query).range(args.after.clone(), args.limit);
+    pages.render(args.admin.output, |all: &SubscriptionPage| render(&all.subscriptions)).await
 }
 
 fn render(subscriptions: &[Subscription]) -> String {

@@ -167,7 +167,7 @@ fn cut(text: &str, columns: usize) -> String {
     kept
 }
 
-/// Control characters written out: what a client calls itself must not steer the terminal of whoever looks at it.
+/// Control characters written out: a client identifier must not control the operator's terminal.
 pub fn printable(text: String) -> String {
     if !text.contains(char::is_control) {
         return text;

@@ -28,31 +28,31 @@ use crate::limits::{CAPATH_FILES_MAX, CERTIFICATE_FILE_BYTES_MAX};
 /// Flags about TLS.
 #[derive(Args, Debug, Clone, Default)]
 pub struct TlsFlags {
-    /// Speak TLS, and trust the authorities in this file (PEM)
+    /// Use TLS and trust the CA certificates in this PEM file
     #[arg(long, value_name = "FILE")]
     cafile: Option<PathBuf>,
-    /// Speak TLS, and trust the authorities in the files of this directory (PEM)
+    /// Use TLS and trust the CA certificates (PEM) in this directory
     #[arg(long, value_name = "DIRECTORY")]
     capath: Option<PathBuf>,
-    /// Speak TLS, and trust the authorities that this system trusts
+    /// Use TLS and trust the system's CA certificates
     #[arg(long)]
     tls_use_os_certs: bool,
-    /// Certificate to show to the broker (PEM)
+    /// Client certificate (PEM)
     #[arg(long, value_name = "FILE", requires = "key")]
     cert: Option<PathBuf>,
-    /// Its private key (PEM)
+    /// Client private key (PEM)
     #[arg(long, value_name = "FILE", requires = "cert")]
     key: Option<PathBuf>,
-    /// Accept a certificate for another host, as long as a trusted authority has signed it. For tests only
+    /// Skip the host name check; a trusted CA must still have signed the certificate. For tests only
     #[arg(long)]
     insecure: bool,
-    /// Oldest version of TLS to speak
+    /// Minimum TLS version
     #[arg(long, value_name = "VERSION", value_enum)]
     tls_version: Option<OldestVersion>,
-    /// Protocol to ask for in the TLS handshake (ALPN)
+    /// ALPN protocol to request
     #[arg(long, value_name = "PROTOCOL")]
     tls_alpn: Option<String>,
-    /// Ciphers of TLS 1.2 by their OpenSSL names, separated by colons; TLS 1.3 keeps its own
+    /// Colon-separated OpenSSL names of TLS 1.2 ciphers; does not affect TLS 1.3
     #[arg(long, value_name = "CIPHERS")]
     ciphers: Option<String>,
 }
@@ -81,9 +81,7 @@ impl TlsFlags {
     pub fn load(&self) -> anyhow::Result<Option<ClientTls>> {
         if !self.is_given() {
             return match &self.cert {
-                Some(_) => Err(anyhow!(
-                    "--cert is for TLS: say with --cafile, --capath or --tls-use-os-certs whom to trust"
-                )),
+                Some(_) => Err(anyhow!("--cert requires TLS: add --cafile, --capath or --tls-use-os-certs")),
                 None => Ok(None),
             };
         }
@@ -124,19 +122,19 @@ impl TlsFlags {
             for authority in certificates(cafile)? {
                 roots
                     .add(authority)
-                    .with_context(|| format!("trust the authorities in {}", cafile.display()))?;
+                    .with_context(|| format!("load the CA certificates in {}", cafile.display()))?;
             }
         }
         if let Some(capath) = &self.capath {
             let (added, _) = roots.add_parsable_certificates(certificates_below(capath)?);
             if added == 0 {
-                return Err(anyhow!("no file in {} has a certificate in PEM", capath.display()));
+                return Err(anyhow!("no file in {} contains a PEM certificate", capath.display()));
             }
         }
         if self.tls_use_os_certs {
             let (added, _) = roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
             if added == 0 {
-                return Err(anyhow!("this system has no authorities to trust: name them with --cafile"));
+                return Err(anyhow!("this system has no CA certificates: use --cafile"));
             }
         }
         Ok(roots)
@@ -155,7 +153,10 @@ impl TlsFlags {
         let is_named = |suite| openssl_name(suite).is_none_or(|name| named.contains(&name));
         if !CIPHERS_12.iter().any(|(_, name)| named.contains(name)) {
             let known: Vec<&str> = CIPHERS_12.iter().map(|(_, name)| *name).collect();
-            return Err(anyhow!("--ciphers {ciphers} names none of {}", known.join(", ")));
+            return Err(anyhow!(
+                "--ciphers {ciphers} includes none of the supported ciphers: {}",
+                known.join(", ")
+            ));
         }
         provider.cipher_suites.retain(|suite| is_named(suite.suite()));
         Ok(provider)
@@ -239,7 +240,7 @@ fn certificates(file: &Path) -> anyhow::Result<Vec<CertificateDer<'static>>> {
         .collect::<Result<_, _>>()
         .with_context(|| format!("read certificates from {}", file.display()))?;
     if found.is_empty() {
-        return Err(anyhow!("{} has no certificate in PEM", file.display()));
+        return Err(anyhow!("{} contains no PEM certificate", file.display()));
     }
     Ok(found)
 }

@@ -26,14 +26,14 @@ pub struct TraceArgs {
 
 #[derive(Subcommand, Debug)]
 enum Subject {
-    /// All packets of a client, on whichever node it is connected to
+    /// Trace a client's packets, on whichever node it is connected to
     Client {
         /// Client identifier
         client_id: String,
         #[command(flatten)]
         how: HowArgs,
     },
-    /// Messages whose topic matches, as clients of this node send and receive them
+    /// Trace matching messages that this node's clients send and receive
     Topic {
         /// Topic filter
         filter: String,
@@ -44,16 +44,16 @@ enum Subject {
 
 #[derive(Args, Debug)]
 struct HowArgs {
-    /// How long
+    /// Duration in seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 60)]
     seconds: u64,
-    /// End after so many packets
+    /// Stop after this many packets
     #[arg(long, value_name = "COUNT", default_value_t = 1000)]
     events_max: u64,
-    /// Show so many bytes of each payload
+    /// Payload bytes to show
     #[arg(long, value_name = "BYTES", default_value_t = 0)]
     payload_bytes_max: u32,
-    /// Wait on the node that is asked, even if the client is connected to another one
+    /// Stay on the node at --admin, even if the client is connected elsewhere
     #[arg(long)]
     here: bool,
     #[command(flatten)]
@@ -80,12 +80,12 @@ pub async fn run(args: TraceArgs) -> Outcome {
     loop {
         let line = tokio::select! {
             line = tokio::time::timeout(wait_max, lines.next_line()) => {
-                line.map_err(|_| anyhow!("the trace did not end in its time"))?.context("read the trace")?
+                line.map_err(|_| anyhow!("the trace timed out"))?.context("read the trace")?
             }
             _ = tokio::signal::ctrl_c() => return Err(Failure::silent(Exit::Interrupted)),
         };
         let Some(line) = line else {
-            return Err(anyhow!("the node ended the trace without a last line").into());
+            return Err(anyhow!("the node ended the trace without a summary").into());
         };
         let line: TraceLine = serde_json::from_str(&line).with_context(|| format!("read {line:?}"))?;
         match how.asked.output {
@@ -99,7 +99,7 @@ pub async fn run(args: TraceArgs) -> Outcome {
         if let TraceLine::End(end) = line {
             let left_out = match end.dropped {
                 0 => String::new(),
-                dropped => format!(", {dropped} left out because they came faster than they were read"),
+                dropped => format!(", {dropped} dropped because they arrived faster than they were read"),
             };
             eprintln!("ended by {}: {} packets{left_out}", end.end, end.packets);
             return Ok(());
@@ -119,7 +119,8 @@ async fn open(admin: &str, body: &str) -> Outcome<AnswerStream> {
             }
             Opened::Other(response) => match (response.status, response.location.as_deref()) {
                 (307, Some(location)) => {
-                    let at = location.find("/v1/").with_context(|| format!("{base} refers to {location}"))?;
+                    let at =
+                        location.find("/v1/").with_context(|| format!("{base} redirects to {location}"))?;
                     let (host, rest) = location.split_at(at);
                     (base, path) = (host.to_owned(), rest.to_owned());
                 }
@@ -127,7 +128,7 @@ async fn open(admin: &str, body: &str) -> Outcome<AnswerStream> {
             },
         }
     }
-    Err(anyhow!("no node sees the client: {admin} led to {base} and further").into())
+    Err(anyhow!("cannot locate the client: too many redirects from {admin}, the last to {base}").into())
 }
 
 fn render(packet: &TracedPacket) -> String {

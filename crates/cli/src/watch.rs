@@ -17,7 +17,7 @@ use crate::terminal::{self, Size};
 /// The flag.
 #[derive(Args, Clone, Copy, Debug, Default)]
 pub struct WatchFlags {
-    /// Show it again every so many seconds (2 when none are given), until interrupted
+    /// Refresh at this interval in seconds (2 if omitted) until interrupted
     #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "2", value_parser = seconds)]
     watch: Option<Duration>,
 }

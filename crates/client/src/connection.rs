@@ -92,7 +92,7 @@ pub enum ClientError {
         source: io::Error,
     },
     /// The broker sent something that MQTT forbids.
-    #[error("the broker broke the protocol: {problem}")]
+    #[error("the broker violated the protocol: {problem}")]
     Protocol {
         /// What.
         problem: String,
@@ -327,7 +327,7 @@ impl Connection {
         self.stream.is_broken()
     }
 
-    /// Sends everything queued; whatever comes in meanwhile stays in the read buffer.
+    /// Sends everything queued; incoming bytes are left for the next exchange.
     pub async fn flush(&mut self) -> Result<(), ClientError> {
         poll_fn(|context| match self.poll_write(context) {
             Ok(_) if self.outgoing.is_empty() && self.stream.is_flushed() => Poll::Ready(Ok(())),

@@ -85,7 +85,7 @@ async fn connect_from(from: &str, to: &str) -> io::Result<TcpStream> {
     let own: Vec<_> = lookup_host((from, 0)).await?.collect();
     let mut failed = io::Error::new(
         io::ErrorKind::AddrNotAvailable,
-        format!("{from} and {to} have no addresses of the same kind"),
+        format!("{from} and {to} have no address family in common"),
     );
     for target in lookup_host(to).await? {
         for own in own.iter().filter(|own| own.is_ipv4() == target.is_ipv4()) {
@@ -117,8 +117,8 @@ impl Proxy {
         stream.read_exact(&mut answer).await?;
         if answer != [VERSION, method] {
             return Err(refused(match answer {
-                [VERSION, _] if method == NO_AUTHENTICATION => "it wants a user name and password",
-                [VERSION, _] => "it does not take a user name and password",
+                [VERSION, _] if method == NO_AUTHENTICATION => "it requires a user name and password",
+                [VERSION, _] => "it does not accept a user name and password",
                 _ => "it does not speak SOCKS5",
             }));
         }
@@ -130,7 +130,7 @@ impl Proxy {
             stream.read_exact(&mut answer).await?;
             let [_, status] = answer;
             if status != 0 {
-                return Err(refused("user name or password is wrong"));
+                return Err(refused("wrong user name or password"));
             }
         }
         stream.write_all(&request(address)?).await?;
@@ -172,12 +172,12 @@ async fn read_reply(stream: &mut TcpStream) -> io::Result<()> {
     }
     if code != 0 {
         return Err(refused(match code {
-            2 => "its rules do not allow it",
+            2 => "its rules forbid the connection",
             3 => "the network cannot be reached",
             4 => "the host cannot be reached",
             5 => "the broker refused the connection",
-            6 => "the connection took too long",
-            7 | 8 => "it cannot do that",
+            6 => "the connection timed out",
+            7 | 8 => "unsupported command or address type",
             _ => "it failed",
         }));
     }
@@ -193,15 +193,15 @@ async fn read_reply(stream: &mut TcpStream) -> io::Result<()> {
 
 /// A text with its length in one byte.
 fn push_short(request: &mut Vec<u8>, text: &str) -> io::Result<()> {
-    let length = u8::try_from(text.len())
-        .map_err(|_| refused("names and passwords have at most 255 bytes in SOCKS5"))?;
+    let length =
+        u8::try_from(text.len()).map_err(|_| refused("SOCKS5 limits names and passwords to 255 bytes"))?;
     request.push(length);
     request.extend(text.as_bytes());
     Ok(())
 }
 
 fn refused(why: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::ConnectionRefused, format!("the proxy does not connect: {why}"))
+    io::Error::new(io::ErrorKind::ConnectionRefused, format!("the proxy did not connect: {why}"))
 }
 
 #[cfg(test)]
@@ -248,7 +248,7 @@ mod tests {
     #[tokio::test]
     async fn proxy_that_refuses_says_why() {
         let cases: [(&'static [&'static [u8]], &str); 4] = [
-            (&[&[5, 255]], "wants a user name"),
+            (&[&[5, 255]], "requires a user name"),
             (&[&[5, 0], &[5, 5, 0, 1, 0, 0, 0, 0, 0, 0]], "the broker refused"),
             (&[&[5, 0], &[5, 2, 0, 1, 0, 0, 0, 0, 0, 0]], "rules"),
             (&[b"HT"], "does not speak SOCKS5"),

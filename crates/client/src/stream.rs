@@ -1,6 +1,6 @@
 //! What the bytes of a connection go through: TCP or a Unix socket as it is, or TLS.
 //!
-//! Owns: reading and writing without waiting. Does not: keep what was read or is to be written.
+//! Owns: reading and writing without waiting. Does not: buffer.
 //! Invariants: what was written to TLS is flushed before it counts as sent.
 
 use std::future::Future;

@@ -32,7 +32,7 @@ pub async fn run(bench: &Arc<Bench>, before: &[Usage]) -> Outcome<Summary> {
     }
     let opened_ns = bench.now_ns();
     tokio::time::sleep(bench.args.duration).await;
-    let after = process::usage_of(&bench.args.server_pids).context("after the connections")?;
+    let after = process::usage_of(&bench.args.server_pids).context("after opening the connections")?;
     let resident = |usages: &[Usage]| usages.iter().map(|usage| usage.resident_bytes).sum::<u64>();
     let growth = resident(&after).saturating_sub(resident(before));
     let held = u64::try_from(connections.len()).unwrap_or(u64::MAX);
@@ -73,7 +73,7 @@ pub fn raise_descriptor_limit(connections: u32) -> anyhow::Result<()> {
         .context("raise the limit of open files")?;
     if limit.maximum.is_some_and(|maximum| maximum < needed) {
         anyhow::bail!(
-            "{connections} connections need {needed} open files, and the limit is {:?}",
+            "{connections} connections need {needed} open files, but the limit is {:?}",
             limit.maximum
         );
     }

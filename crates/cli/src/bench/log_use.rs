@@ -1,7 +1,7 @@
 //! What the servers wrote to their logs, from their `/metrics`.
 //!
 //! Owns: which metrics count. Does not: know Prometheus beyond lines of a name and a number.
-//! Invariants: figures of a server that started again meanwhile are not used: its counters began anew.
+//! Invariants: figures of a server that restarted during the run are ignored, because its counters were reset.
 
 use anyhow::{Context, anyhow};
 use serde::Serialize;
@@ -39,7 +39,7 @@ pub async fn counters_of(admins: &[String]) -> anyhow::Result<Vec<LogCounters>> 
         let answer = http::get(admin, "/metrics").await?;
         anyhow::ensure!(answer.status == 200, "{admin}/metrics answered {}", answer.status);
         let text = String::from_utf8_lossy(&answer.body);
-        all.push(parse(&text).with_context(|| format!("read the log's figures in {admin}/metrics"))?);
+        all.push(parse(&text).with_context(|| format!("read the log counters from {admin}/metrics"))?);
     }
     Ok(all)
 }

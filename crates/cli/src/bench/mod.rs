@@ -30,9 +30,8 @@ use summary::Summary;
 /// Runs the command.
 pub async fn run(args: BenchArgs) -> Outcome {
     if args.shape == Shape::QueueDrain && args.messages.is_none() {
-        return Err(
-            Failure::usage("queue-drain needs --messages").hint("say how many to queue: --messages 100000")
-        );
+        return Err(Failure::usage("queue-drain needs --messages")
+            .hint("set the number to queue, for example --messages 100000"));
     }
     let output = args.output;
     let tls = args.tls.load().map_err(|error| Failure::new(Exit::Usage, error))?;
@@ -66,7 +65,7 @@ pub async fn run(args: BenchArgs) -> Outcome {
     }
     match summary.lost() {
         Some(lost) => Err(Failure::from(anyhow!("{lost} messages were not delivered"))
-            .hint("quorate_messages_dropped_total of the nodes says why; QoS 0 may be dropped under load")),
+            .hint("check quorate_messages_dropped_total on the nodes; QoS 0 may be dropped under load")),
         None => Ok(()),
     }
 }

@@ -95,7 +95,7 @@ pub async fn run(
     connection
         .close(client::disconnect_packet(ReasonCode::SUCCESS))
         .await
-        .map_err(|error| failed("end a publisher", error))?;
+        .map_err(|error| failed("disconnect a publisher", error))?;
     Ok(published)
 }
 

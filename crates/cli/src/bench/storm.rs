@@ -1,7 +1,7 @@
 //! All clients lose their connections at the same moment and come back at once: how long until all are served again?
 //!
 //! Owns: the first connections, their end, the return. Does not: publish.
-//! Invariants: every client keeps its identifier; whoever is refused or not answered tries again, with pauses that grow.
+//! Invariants: every client keeps its identifier; a client that is refused or gets no answer retries with backoff.
 //! Limits: file descriptors, as for `idle`; `STORM_WAIT_MAX` for the whole return.
 
 use std::sync::Arc;
@@ -56,7 +56,7 @@ pub async fn run(bench: &Arc<Bench>) -> Outcome<Summary> {
     let mut held = Vec::new();
     let all = async {
         while let Some(returned) = returning.join_next().await {
-            let Returned { connection, took, resumed, failures } = returned.context("come back")??;
+            let Returned { connection, took, resumed, failures } = returned.context("reconnect")??;
             record(&mut latency, u64::try_from(took.as_nanos()).unwrap_or(u64::MAX));
             storm.resumed += u32::from(resumed);
             storm.failures += failures;

@@ -44,7 +44,7 @@ pub async fn run(bench: &Arc<Bench>) -> Outcome<Summary> {
     let args = &bench.args;
     let packets = args.filters.div_ceil(args.per_packet);
     if packets > u32::from(u16::MAX) {
-        return Err(anyhow!("{packets} packets have more identifiers than there are").into());
+        return Err(anyhow!("{packets} packets need more packet identifiers than MQTT allows").into());
     }
     let mut subscribed =
         Subscribed { filters: args.filters, packets, times: args.times, ..Subscribed::default() };
@@ -52,7 +52,7 @@ pub async fn run(bench: &Arc<Bench>) -> Outcome<Summary> {
     let nanoseconds = |took: Duration| u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
     for time in 0..args.times {
         let took = timeout(SUBSCRIBE_WAIT_MAX, once(bench, time)).await;
-        let took = took.map_err(|_| anyhow!("no end within {} s", SUBSCRIBE_WAIT_MAX.as_secs()))?;
+        let took = took.map_err(|_| anyhow!("not finished within {} s", SUBSCRIBE_WAIT_MAX.as_secs()))?;
         let Took { subacks: acknowledged, messages: given } =
             took.map_err(|error| failed("subscribe", error))?;
         record(&mut subacks, nanoseconds(acknowledged));

@@ -156,7 +156,7 @@ async fn receive_all(
     match session {
         Session::Resumed if present => {}
         Session::Resumed => {
-            return Err(ClientError::Protocol { problem: "the session is not there any more".to_owned() });
+            return Err(ClientError::Protocol { problem: "the session no longer exists".to_owned() });
         }
         Session::Transient | Session::Persistent => {
             subscribe(&mut connection, filter, bench.args.qos).await?

@@ -88,7 +88,7 @@ impl Load {
 pub struct Idle {
     /// Connections opened.
     pub connections: u64,
-    /// Of those, closed by the server meanwhile.
+    /// Of those, closed by the server during the run.
     pub lost: u64,
     /// Time to open all of them.
     pub connect_ms: u64,
@@ -331,7 +331,7 @@ fn render_subscribed(subscribed: &Subscribed) -> String {
         times(&subscribed.subacks)
     );
     if let Some(messages) = &subscribed.messages {
-        text.push_str(&format!("all retained messages there after {}\n", times(messages)));
+        text.push_str(&format!("all retained messages received after {}\n", times(messages)));
     }
     text
 }

@@ -66,13 +66,13 @@ pub struct Issued {
 impl Authority {
     /// Makes an authority.
     pub fn generate(common_name: &str, validity: Validity) -> anyhow::Result<(Authority, Issued)> {
-        let key = KeyPair::generate().context("make the key of the authority")?;
-        let mut params = CertificateParams::new(Vec::new()).context("describe the authority")?;
+        let key = KeyPair::generate().context("generate the CA key")?;
+        let mut params = CertificateParams::new(Vec::new()).context("set the CA parameters")?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         params.distinguished_name.push(DnType::CommonName, common_name);
         limit(&mut params, validity)?;
-        let certificate = params.self_signed(&key).context("sign the certificate of the authority")?;
+        let certificate = params.self_signed(&key).context("sign the CA certificate")?;
         let issued = Issued { certificate: certificate.pem(), key: key.serialize_pem() };
         Ok((Authority { issuer: Issuer::new(params, key) }, issued))
     }
@@ -93,7 +93,7 @@ impl Authority {
     /// Signs a certificate for a new key.
     pub fn issue(&self, subject: &Subject<'_>, validity: Validity) -> anyhow::Result<Issued> {
         let name = subject.name();
-        let key = KeyPair::generate().with_context(|| format!("make the key of {name}"))?;
+        let key = KeyPair::generate().with_context(|| format!("generate the key for {name}"))?;
         let mut params = subject.params().with_context(|| format!("describe {name}"))?;
         limit(&mut params, validity)?;
         let certificate = params
@@ -164,7 +164,7 @@ fn check_pair(certificate: &str, key: &str) -> anyhow::Result<()> {
     let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).context("read the key")?;
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     rustls::sign::CertifiedKey::from_der(chain, key, &provider)
-        .context("the key is of another certificate")?;
+        .context("the key belongs to another certificate")?;
     Ok(())
 }
 

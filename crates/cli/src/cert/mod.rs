@@ -20,13 +20,12 @@ use authority::{AUTHORITY, Authority, Issued, Subject, Validity, files};
 /// Flags of `quorate cert`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Paths of the files made go to standard output, one a line: certificate, then key. Keys are readable by their owner only \
-(mode 0600). Nothing is overwritten.
+Prints the path of the new certificate, then that of its key. Keys have mode 0600. Files are never overwritten.
 
 Exit codes:
-  0  done
+  0  success
   1  a file cannot be read or written
-  2  a name or address is wrong, a file exists already, or there is no authority")]
+  2  a name or address is invalid, a file already exists, or there is no CA")]
 pub struct CertArgs {
     #[command(subcommand)]
     command: CertCommand,
@@ -34,38 +33,39 @@ pub struct CertArgs {
 
 #[derive(Subcommand, Debug)]
 enum CertCommand {
-    /// Make an authority: ca.pem, which everybody may have, and ca.key, which nobody may
+    /// Create a certificate authority (CA): the public ca.pem and the secret ca.key
     Ca {
-        /// Its common name [default: Quorate CA with a number of its own]
+        /// Common name [default: Quorate CA and a unique number]
         #[arg(long)]
         name: Option<String>,
-        /// Days until it expires
+        /// Validity in days
         #[arg(long, default_value_t = 3650, value_parser = days())]
         days: u32,
         #[command(flatten)]
         place: Place,
     },
-    /// Make a certificate for a node, for its links to other nodes and for its listeners
-    #[command(after_help = "\
-The certificate is valid for NAME and for each --address, as server and as client. NAME is node.name of the \
-configuration. Clients check the name or address that they dial: give all of them.")]
+    /// Issue a node certificate for peer links and listeners
+    #[command(
+        after_help = "The certificate is valid for NAME and every --address, as both server and client. NAME must equal \
+     node.name. Clients verify the host name or address they connect to, so list them all."
+    )]
     Node {
-        /// Name of the node: 1 to 63 of a-z, 0-9 and -
+        /// Node name: 1 to 63 characters from a-z, 0-9 and -
         name: String,
-        /// Host name or IP address under which the node is reached. May be repeated
+        /// Host name or IP address of the node. May be repeated
         #[arg(long = "address", value_name = "HOST", default_values = ["localhost", "127.0.0.1", "::1"])]
         addresses: Vec<String>,
-        /// Days until it expires
+        /// Validity in days
         #[arg(long, default_value_t = 825, value_parser = days())]
         days: u32,
         #[command(flatten)]
         place: Place,
     },
-    /// Make a certificate for a client
+    /// Issue a client certificate
     Client {
-        /// Common name of the client: 1 to 64 of A-Z, a-z, 0-9, - _ and . (also the file name)
+        /// Common name and file name: 1 to 64 characters from A-Z, a-z, 0-9, -, _ and .
         name: String,
-        /// Days until it expires
+        /// Validity in days
         #[arg(long, default_value_t = 825, value_parser = days())]
         days: u32,
         #[command(flatten)]
@@ -75,7 +75,7 @@ configuration. Clients check the name or address that they dial: give all of the
 
 #[derive(Args, Debug)]
 struct Place {
-    /// Folder of the authority and of what it signs
+    /// Directory for the CA and its certificates
     #[arg(long, value_name = "DIR", default_value = "./quorate-tls")]
     dir: PathBuf,
 }
@@ -95,10 +95,10 @@ pub fn run(args: CertArgs) -> Outcome {
             let (_, issued) = Authority::generate(&name, Validity::Days(days))?;
             report(&issued, &place.dir, AUTHORITY)?;
             eprintln!(
-                "Next: quorate cert node NAME --address HOST --dir {dir}, for each node\n      quorate cert client NAME --dir \
-                 {dir}, for each client that is to show a certificate\nKeep ca.key where no node and no client can read \
-                 it. Use one authority for links between nodes and another for clients:\nwhoever has a certificate of an \
-                 authority comes in where that authority counts.",
+                "Next: quorate cert node NAME --address HOST --dir {dir}, for each node\n      quorate cert client \
+                 NAME --dir {dir}, for each client that needs a certificate\nKeep ca.key where no node or client \
+                 can read it. Use one CA for links between nodes and another for clients:\na certificate is \
+                 accepted wherever its CA is trusted.",
                 dir = place.dir.display()
             );
         }
@@ -111,7 +111,7 @@ pub fn run(args: CertArgs) -> Outcome {
             eprintln!(
                 "Next, in the configuration of {name}, for links between nodes:\n  [peer]\n  ca_file = {ca:?}\n  cert_file = \
                  {cert:?}\n  key_file = {key:?}\nor for clients:\n  [[listener]]\n  kind = \"tls\"\n  bind = \
-                 \"0.0.0.0:8883\"\n  cert_file = {cert:?}\n  key_file = {key:?}\nClients trust it by {ca:?}.",
+                 \"0.0.0.0:8883\"\n  cert_file = {cert:?}\n  key_file = {key:?}\nClients verify it with {ca:?}.",
                 ca = authority,
                 cert = certificate,
                 key = key,
@@ -138,8 +138,8 @@ pub fn run(args: CertArgs) -> Outcome {
 fn issue(subject: &Subject<'_>, stem: &str, days: u32, dir: &Path) -> Outcome<(PathBuf, PathBuf)> {
     let (authority, authority_key) = files(dir, AUTHORITY);
     if !authority.exists() || !authority_key.exists() {
-        return Err(Failure::usage(format!("{} has no authority", dir.display()))
-            .hint(format!("make one with: quorate cert ca --dir {}", dir.display())));
+        return Err(Failure::usage(format!("{} contains no certificate authority", dir.display()))
+            .hint(format!("create one with: quorate cert ca --dir {}", dir.display())));
     }
     check_free(dir, stem)?;
     let issued = Authority::load(dir)?.issue(subject, Validity::Days(days))?;
@@ -155,7 +155,7 @@ fn report(issued: &Issued, dir: &Path, stem: &str) -> Outcome<(PathBuf, PathBuf)
 fn check_free(dir: &Path, stem: &str) -> Outcome {
     let (certificate, key) = files(dir, stem);
     match [certificate, key].into_iter().find(|file| file.exists()) {
-        Some(file) => Err(Failure::new(Exit::Usage, anyhow!("{} exists already", file.display()))
+        Some(file) => Err(Failure::new(Exit::Usage, anyhow!("{} already exists", file.display()))
             .hint("move it away, or choose another --dir or name")),
         None => Ok(()),
     }
@@ -166,8 +166,9 @@ fn check_node_name(name: &str) -> Outcome {
     let legal = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     let fits = (1..=63).contains(&name.len()) && name.chars().all(legal);
     if !fits || name.starts_with('-') || name.ends_with('-') || name == AUTHORITY {
-        return Err(Failure::usage(format!("{name:?} is no node name"))
-            .hint("use 1 to 63 of a-z, 0-9 and -, the first and last not -, and not \"ca\""));
+        return Err(Failure::usage(format!("{name:?} is not a valid node name")).hint(
+            "use 1 to 63 characters from a-z, 0-9 and -; do not start or end with -; \"ca\" is reserved",
+        ));
     }
     Ok(())
 }
@@ -176,16 +177,16 @@ fn check_client_name(name: &str) -> Outcome {
     let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
     let fits = (1..=64).contains(&name.len()) && name.chars().all(legal);
     if !fits || name.starts_with(['-', '.']) || name == AUTHORITY {
-        return Err(Failure::usage(format!("{name:?} cannot be the name of a client here"))
-            .hint("use 1 to 64 of A-Z, a-z, 0-9, - _ and ., the first not - or ., and not \"ca\""));
+        return Err(Failure::usage(format!("{name:?} is not a valid client name"))
+            .hint("use 1 to 64 characters from A-Z, a-z, 0-9, -, _ and .; do not start with - or .; \"ca\" is reserved"));
     }
     Ok(())
 }
 
 fn check_common_name(name: &str) -> Outcome {
     if name.is_empty() || name.len() > 64 || name.chars().any(char::is_control) {
-        return Err(Failure::usage(format!("{name:?} is no common name"))
-            .hint("use 1 to 64 characters, none of them a control character"));
+        return Err(Failure::usage(format!("{name:?} is not a valid common name"))
+            .hint("use 1 to 64 characters, without control characters"));
     }
     Ok(())
 }
@@ -195,13 +196,12 @@ fn check_addresses(addresses: &[String]) -> Outcome {
         return Err(Failure::usage(format!(
             "a certificate has at most {CERTIFICATE_ADDRESSES_MAX} addresses"
         ))
-        .hint("leave out addresses that nobody dials, or make a second certificate"));
+        .hint("omit unused addresses, or issue a second certificate"));
     }
     for address in addresses {
         if rustls::pki_types::ServerName::try_from(address.as_str()).is_err() {
-            return Err(Failure::usage(format!("{address:?} is no host name or IP address")).hint(
-                "give it without scheme and port, like --address broker.example.net --address 10.0.0.1",
-            ));
+            return Err(Failure::usage(format!("{address:?} is not a host name or IP address"))
+                .hint("omit the scheme and port, as in --address broker.example.net --address 10.0.0.1"));
         }
     }
     Ok(())

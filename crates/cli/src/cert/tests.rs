@@ -117,7 +117,7 @@ fn files_are_private_and_never_overwritten() {
     for again in [ca(dir), node(dir, "n1", &[]), client(dir, "n1")] {
         let failure = again.unwrap_err();
         assert_eq!(failure.exit, Exit::Usage);
-        assert!(failure.error.unwrap().to_string().contains("exists already"));
+        assert!(failure.error.unwrap().to_string().contains("already exists"));
     }
     assert_eq!(fs::read(dir.join("n1.key")).unwrap(), before);
     fs::remove_file(dir.join("n1.key")).unwrap();

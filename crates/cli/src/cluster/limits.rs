@@ -11,23 +11,21 @@ use quorate_api::limits::SessionLimits;
 
 use crate::exit::Outcome;
 use crate::http::{self, Method};
-use crate::operator::{self, LeaveArgs, Query};
+use crate::operator::{self, ConfirmArgs, Query};
 use crate::output::{Output, show};
+use crate::paging::Pages;
 use crate::table;
-
-/// Sessions asked for at once.
-const PAGE_ROWS: usize = 1000;
 
 #[derive(Args, Debug)]
 pub struct LimitsArgs {
-    /// Limits to change, with values as in the configuration: `queue_bytes_max=1GiB`. Without any, all are shown
+    /// Limits to change, such as `queue_bytes_max=1GiB`; omit to show all
     #[arg(value_name = "KEY=VALUE", value_parser = change)]
     changes: Vec<(String, String)>,
-    /// Change nothing; say what would be lost
+    /// Only show what would be lost
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    leave: LeaveArgs,
+    confirm: ConfirmArgs,
 }
 
 /// What goes when limits are lowered.
@@ -57,7 +55,7 @@ pub async fn run(admin: &str, output: Output, args: LimitsArgs) -> Outcome {
         if args.dry_run {
             eprintln!("this would {cost}");
         } else {
-            operator::agree(args.leave, &cost)?;
+            operator::agree(args.confirm, &cost)?;
         }
     }
     if args.dry_run {
@@ -66,7 +64,7 @@ pub async fn run(admin: &str, output: Output, args: LimitsArgs) -> Outcome {
     let after: SessionLimits = http::ask(Method::Post, admin, PATH, Some(&body(false))).await?;
     show(output, &after, text(&after))?;
     eprintln!(
-        "write the same into [limits] of the configurations, for the next cluster that is founded with them"
+        "also update [limits] in the configuration files, so that a cluster bootstrapped from them gets these values"
     );
     Ok(())
 }
@@ -93,19 +91,9 @@ async fn losses(admin: &str, before: &SessionLimits, after: &SessionLimits) -> O
     if !shorter && !smaller {
         return Ok(losses);
     }
-    let mut next: Option<String> = None;
-    loop {
-        let query = Query::new("/v1/sessions")
-            .with("limit", Some(PAGE_ROWS))
-            .with("min_queued", (!shorter).then_some(1))
-            .with("after", next);
-        let page: SessionPage = http::ask(Method::Get, admin, query.as_str(), None).await?;
-        losses.add(&page, after);
-        next = page.next;
-        if next.is_none() {
-            return Ok(losses);
-        }
-    }
+    let query = Query::new("/v1/sessions").with("min_queued", (!shorter).then_some(1));
+    Pages::new(Method::Get, admin, query).for_each(|page| losses.add(&page, after)).await?;
+    Ok(losses)
 }
 
 impl Losses {

@@ -1,7 +1,7 @@
 //! `quorate cluster members|join|remove|replace`: members that come and go for good.
 //!
 //! Owns: the commands, what a node needs to join, waiting with progress. Does not: decide; the cluster does. Start or stop nodes.
-//! Invariants: nothing is changed by a dry run; a command that did not wait to its end can be given again, and goes on.
+//! Invariants: nothing is changed by a dry run; an interrupted command resumes when run again.
 //! Limits: one question to the cluster per `LOOK_EVERY`.
 
 use std::path::PathBuf;
@@ -16,7 +16,7 @@ use quorate_server::config::{self, Config};
 use super::request::post;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::http::{self, Method, percent_encoded};
-use crate::operator::{self, LeaveArgs};
+use crate::operator::{self, ConfirmArgs};
 use crate::output::{self, Output, show};
 use crate::status;
 use crate::table::{Table, list};
@@ -31,7 +31,7 @@ const SAY_EVERY: Duration = Duration::from_secs(5);
 pub struct JoinArgs {
     /// Name of the new node
     node: String,
-    /// Its configuration file, to check that it fits the cluster
+    /// Check this configuration file of the new node against the cluster
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     #[command(flatten)]
@@ -42,36 +42,36 @@ pub struct JoinArgs {
 pub struct RemoveArgs {
     /// Node name
     node: String,
-    /// Change nothing; say what would happen
+    /// Only show what would happen
     #[arg(long)]
     dry_run: bool,
-    /// Call a removal off that is not at its end
+    /// Cancel an unfinished removal
     #[arg(long, conflicts_with_all = ["dry_run", "wait"])]
     cancel: bool,
     #[command(flatten)]
-    leave: LeaveArgs,
+    confirm: ConfirmArgs,
     #[command(flatten)]
     wait: Waiting,
 }
 
 #[derive(Args, Debug)]
 pub struct ReplaceArgs {
-    /// The member that is to go
+    /// Member to remove
     old: String,
-    /// The node that comes for it: it may join later
+    /// Replacement node; it may join later
     new: String,
     #[command(flatten)]
-    leave: LeaveArgs,
+    confirm: ConfirmArgs,
     #[command(flatten)]
     wait: Waiting,
 }
 
 #[derive(Args, Debug)]
 struct Waiting {
-    /// Wait until it is done, and say how far it is
+    /// Wait for completion and show progress
     #[arg(long)]
     wait: bool,
-    /// How long to wait; what was begun goes on after that
+    /// How long to wait; the operation continues after a timeout
     #[arg(long, value_name = "TIME", value_parser = crate::duration::parse, default_value = "30m")]
     timeout: Duration,
 }
@@ -95,8 +95,8 @@ pub async fn join(admin: &str, output: Output, args: JoinArgs) -> Outcome {
         let problems = misfits(&membership, &node, &loaded);
         if !problems.is_empty() {
             problems.iter().for_each(|problem| eprintln!("{}: {problem}", file.display()));
-            return Err(Failure::new(Exit::Usage, anyhow!("the configuration does not fit the cluster"))
-                .hint("each line above says what to write instead"));
+            return Err(Failure::new(Exit::Usage, anyhow!("the configuration does not match the cluster"))
+                .hint("correct the errors listed above"));
         }
     }
     match membership.members.iter().rfind(|member| member.name == node) {
@@ -104,12 +104,12 @@ pub async fn join(admin: &str, output: Output, args: JoinArgs) -> Outcome {
             eprintln!("{node} is a member");
         }
         Some(member) => eprintln!(
-            "{node} was a member, as node {}, and is down. Started with its data folder it comes back; with an empty one it joins \
-             anew and takes its place.",
+            "{node} is already a member (node {}) but is down. With its data directory it comes back as that \
+             member; with an empty one it joins as a replacement.",
             member.id
         ),
         None if config.is_some() => {
-            eprintln!("the configuration fits: start {node} with an empty data folder")
+            eprintln!("the configuration matches the cluster: start {node} with an empty data directory")
         }
         None if wait.wait => {}
         None => output::print(&recipe(&membership, &node))?,
@@ -119,12 +119,12 @@ pub async fn join(admin: &str, output: Output, args: JoinArgs) -> Outcome {
     }
     let cluster = Cluster::of(admin).await?;
     let last = cluster.until(&wait, |membership| joined(membership, &node)).await?;
-    show(output, &last, format!("{node} has joined and has its part of the replicas\n"))
+    show(output, &last, format!("{node} has joined and holds its share of the replicas\n"))
 }
 
 /// Takes a member out for good.
 pub async fn remove(admin: &str, output: Output, args: RemoveArgs) -> Outcome {
-    let RemoveArgs { node, dry_run, cancel, leave, wait } = args;
+    let RemoveArgs { node, dry_run, cancel, confirm, wait } = args;
     let path = remove_path(&node);
     if cancel {
         let answer: RemoveAnswer = http::ask(Method::Delete, admin, &path, None).await?;
@@ -136,22 +136,22 @@ pub async fn remove(admin: &str, output: Output, args: RemoveArgs) -> Outcome {
         show(output, &answer, plan_text(&answer))?;
         return if answer.blockers.is_empty() { Ok(()) } else { Err(Failure::silent(Exit::Failed)) };
     }
-    let what = format!("take {node} out of the cluster for good: its identity does not come back");
-    operator::agree(leave, &what)?;
+    let what = format!("remove {node} from the cluster permanently (its identity cannot be reused)");
+    operator::agree(confirm, &what)?;
     go(admin, output, &node, None, &wait).await
 }
 
 /// Takes a member out for good when another node has come.
 pub async fn replace(admin: &str, output: Output, args: ReplaceArgs) -> Outcome {
-    let ReplaceArgs { old, new, leave, wait } = args;
+    let ReplaceArgs { old, new, confirm, wait } = args;
     let what = if old == new {
         format!(
-            "let another machine take the place of {old}, which is down; {old} itself must not come back then"
+            "let another machine replace {old}, which is down (the old {old} must never be started again)"
         )
     } else {
-        format!("take {old} out of the cluster for good as soon as {new} is a member")
+        format!("remove {old} from the cluster permanently once {new} is a member")
     };
-    operator::agree(leave, &what)?;
+    operator::agree(confirm, &what)?;
     go(admin, output, &old, Some(new), &wait).await
 }
 
@@ -162,21 +162,23 @@ async fn go(admin: &str, output: Output, node: &str, successor: Option<String>, 
     let answer: RemoveAnswer = post(admin, &remove_path(node), &request).await?;
     if successor.as_deref() == Some(node) && !wait.wait {
         let text = format!(
-            "the next machine that joins as {node} takes its place, wherever it is. See how far it is: quorate cluster members\n"
+            "the next machine that joins as {node} replaces it, at any address. Check progress with: quorate \
+             cluster members\n"
         );
         return show(output, &answer, text);
     }
     let awaited = successor.map(|name| format!(" when {name} is a member")).unwrap_or_default();
     if !wait.wait {
         let text = format!(
-            "{node} is to go{awaited}: {} partitions have a replica on it. See how far it is: quorate cluster members\n",
+            "{node} will be removed{awaited}: {} partitions have a replica on it. Check progress with: quorate \
+             cluster members\n",
             answer.placed
         );
         return show(output, &answer, text);
     }
-    eprintln!("{node} is to go{awaited}: {} partitions have a replica on it", answer.placed);
+    eprintln!("{node} will be removed{awaited}: {} partitions have a replica on it", answer.placed);
     let last = cluster.until(wait, |membership| gone(membership, answer.id)).await?;
-    show(output, &last, format!("{node} is gone; its process ends with exit code 67\n"))
+    show(output, &last, format!("{node} is gone; its process exits with code 67\n"))
 }
 
 /// All admin addresses of a cluster: the node that was asked first may go.
@@ -227,8 +229,8 @@ impl Cluster {
                 (said, said_at) = (now.clone(), Instant::now());
             }
             if Instant::now() >= deadline {
-                return Err(Failure::from(anyhow!("not done in time: {now}"))
-                    .hint("it goes on; quorate cluster members shows how far it is"));
+                return Err(Failure::from(anyhow!("timed out: {now}"))
+                    .hint("the operation continues; `quorate cluster members` shows its progress"));
             }
             tokio::time::sleep(LOOK_EVERY).await;
         }
@@ -258,7 +260,7 @@ fn joined(membership: &Membership, node: &str) -> Option<String> {
 fn gone(membership: &Membership, id: u64) -> Option<String> {
     let member = membership.members.iter().find(|member| member.id == id)?;
     let Some(removal) = &member.removal else {
-        return Some(format!("{} is to stay: it was called off", member.name));
+        return Some(format!("the removal of {} was cancelled", member.name));
     };
     if let Some(successor) = &removal.successor {
         return Some(format!("waiting for {successor} to join"));
@@ -266,19 +268,17 @@ fn gone(membership: &Membership, id: u64) -> Option<String> {
     let on_the_way = moving_text(&membership.moving);
     if member.placed == 0 && member.member_of <= 1 {
         let name = &member.name;
-        return Some(format!(
-            "{name} has no partitions any more; its clients get their time to go{on_the_way}"
-        ));
+        return Some(format!("{name} has no partitions left; waiting for its clients to leave{on_the_way}"));
     }
     if member.placed == 0 {
-        return Some(format!("{} gives up its last partitions{on_the_way}", member.name));
+        return Some(format!("{} is handing over its last partitions{on_the_way}", member.name));
     }
-    Some(format!("{} is to give up {} partitions still{on_the_way}", member.name, member.placed))
+    Some(format!("{} still has {} partitions to hand over{on_the_way}", member.name, member.placed))
 }
 
 fn underway(membership: &Membership) -> Option<String> {
     let text = moving_text(&membership.moving);
-    (!membership.settled).then(|| format!("replicas move{text}"))
+    (!membership.settled).then(|| format!("replicas are moving{text}"))
 }
 
 fn moving_text(moving: &[MovingGroup]) -> String {
@@ -326,7 +326,7 @@ fn text_of(membership: &Membership) -> String {
     text.push_str(if membership.settled {
         "settled\n"
     } else {
-        "replicas move, or a node is on its way out\n"
+        "replicas are moving, or a node is leaving\n"
     });
     text
 }
@@ -337,8 +337,8 @@ fn removal_text(member: &Member) -> String {
         Some(removal) => {
             let seconds = removal.since_ms / 1000;
             match &removal.successor {
-                None => format!("on its way out for {seconds} s"),
-                Some(successor) => format!("waits for {successor} for {seconds} s"),
+                None => format!("leaving for {seconds} s"),
+                Some(successor) => format!("waiting for {successor} for {seconds} s"),
             }
         }
     }
@@ -347,7 +347,7 @@ fn removal_text(member: &Member) -> String {
 /// The part of a configuration that lets a node find the cluster.
 fn recipe(membership: &Membership, node: &str) -> String {
     let mut text = format!(
-        "{node} is no member yet. To join, start it with an empty data folder and this in its configuration:\n\n[cluster]\n\
+        "{node} is not a member yet. To join, start it with an empty data directory and this in its configuration:\n\n[cluster]\n\
          name = \"{}\"\npartitions = {}\nbootstrap = [\n",
         membership.cluster, membership.partitions
     );
@@ -357,7 +357,7 @@ fn recipe(membership: &Membership, node: &str) -> String {
         text.push_str(&format!("  {{ name = \"{name}\", peer = \"{peer}\" }},\n"));
     }
     text.push_str(&format!(
-        "  {{ name = \"{node}\", peer = \"HOST:11883\" }},\n]\n\nIt needs a certificate of the authority of the nodes: \
+        "  {{ name = \"{node}\", peer = \"HOST:11883\" }},\n]\n\nIt needs a certificate from the nodes' CA: \
          quorate cert node {node} --address HOST\nThen: quorate cluster join {node} --wait\n"
     ));
     text
@@ -378,9 +378,7 @@ fn misfits(membership: &Membership, node: &str, config: &Config) -> Vec<String> 
         found.push(format!("`cluster.partitions` is {own}: the cluster has {all}"));
     }
     if config.peer.is_none() {
-        found.push(
-            "there is no [peer]: a member needs an address and a certificate for the others".to_owned(),
-        );
+        found.push("[peer] is missing: a member needs a peer address and a certificate".to_owned());
     }
     let of_member = |name: &str, peer: &str| {
         membership
@@ -394,7 +392,7 @@ fn misfits(membership: &Membership, node: &str, config: &Config) -> Vec<String> 
             Some(format!("{{ name = \"{}\", peer = \"{peer}\" }}", member.name))
         });
         let example = example.unwrap_or_default();
-        found.push(format!("`cluster.bootstrap` lists no member by its address: add for example {example}"));
+        found.push(format!("`cluster.bootstrap` lists no member's address: add one, such as {example}"));
     }
     let taken = membership.members.iter().rfind(|member| member.name == node);
     let advertised = config.peer.as_ref().map(|peer| peer.advertise.as_str());
@@ -402,7 +400,7 @@ fn misfits(membership: &Membership, node: &str, config: &Config) -> Vec<String> 
         taken.filter(|member| member.state == NodeState::Live && member.peer.as_deref() != advertised)
     {
         let peer = member.peer.as_deref().unwrap_or_default();
-        found.push(format!("a live member is called \"{node}\", at {peer}: choose another name"));
+        found.push(format!("a live member at {peer} is already called \"{node}\": choose another name"));
     }
     found
 }
@@ -457,13 +455,13 @@ mod tests {
         membership.settled = false;
         let moving = MovingGroup { group: 7, ..MovingGroup::default() };
         membership.moving = vec![moving];
-        assert_eq!(joined(&membership, "n3").unwrap(), "replicas move; on the way: groups 7");
+        assert_eq!(joined(&membership, "n3").unwrap(), "replicas are moving; on the way: groups 7");
         membership.members[2].removal = Some(Removal { since_ms: 1, successor: Some("n9".to_owned()) });
         assert_eq!(gone(&membership, 3).unwrap(), "waiting for n9 to join");
         membership.members[2].removal = Some(Removal::default());
         let left = gone(&membership, 3).unwrap();
-        assert_eq!(left, "n3 is to give up 16 partitions still; on the way: groups 7");
+        assert_eq!(left, "n3 still has 16 partitions to hand over; on the way: groups 7");
         let text = text_of(&membership);
-        assert!(text.contains("on its way out") && text.contains("group 7: ? -> none"), "{text}");
+        assert!(text.contains("leaving for") && text.contains("group 7: ? -> none"), "{text}");
     }
 }

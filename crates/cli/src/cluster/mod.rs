@@ -22,7 +22,7 @@ use quorate_api::duty::{
 
 use crate::exit::{Exit, Failure, Outcome};
 use crate::http::{self, Method};
-use crate::operator::{self, LeaveArgs};
+use crate::operator::{self, ConfirmArgs};
 use crate::output::{Output, show};
 use crate::table::{Table, list};
 use request::{drain_path, post, seconds, transfer_path};
@@ -35,47 +35,47 @@ pub struct ClusterArgs {
     /// Admin address of any node
     #[arg(long, global = true, value_name = "URL", default_value = "http://127.0.0.1:9883")]
     admin: String,
-    /// Form of the answer
+    /// Output format
     #[arg(long, global = true, value_enum, default_value_t)]
     output: Output,
 }
 
 #[derive(Subcommand, Debug)]
 enum ClusterCommand {
-    /// Take a node out of service: no new clients, no leadership; clients go elsewhere after the grace
+    /// Take a node out of service: refuse new clients, move leadership, disconnect clients after the grace period
     Drain(DrainArgs),
     /// Put a node back into service
     Undrain {
         /// Node name
         node: String,
     },
-    /// Show whether a node is out of service, and what rests on it still
+    /// Show a node's drain state, connections and led groups
     DrainStatus {
         /// Node name
         node: String,
     },
-    /// Move leadership of all groups away from a node, which leads nothing from then on
+    /// Move all leadership off a node, or let it lead again
     Transfer(TransferArgs),
-    /// Restart node after node, with a check before and after each step
+    /// Restart nodes one at a time, with health checks around each step
     RollingRestart(rolling::RollingArgs),
-    /// Show the members, where replicas are, and what is on the way
+    /// Show members, replica placement and moves in progress
     Members,
-    /// Say what a new node needs to join, check its configuration, and wait until it has its part
+    /// Show how to add a node, check its configuration, or wait for it to join
     Join(membership::JoinArgs),
-    /// Take a member out for good: its replicas go to other nodes first
+    /// Move a member's replicas to other nodes, then remove it permanently
     Remove(membership::RemoveArgs),
-    /// Take a member out for good, as soon as another node has come for it
+    /// Remove a member permanently once its replacement has joined
     Replace(membership::ReplaceArgs),
-    /// Show the limits of each session, or change them for the whole cluster
+    /// Show or change the cluster-wide session limits
     Limits(limits::LimitsArgs),
-    /// Show the level in use and what the nodes' programs speak
+    /// Show the format level in use and the level each node supports
     Level,
-    /// Put the highest level into use that all nodes speak: there is no way back to older programs
+    /// Switch to the highest level that all nodes support; this rules out a downgrade
     Finalize {
-        /// Change nothing; say what would happen
+        /// Only show what would happen
         #[arg(long)]
         dry_run: bool,
-        /// Do it without being asked. Without a terminal nobody is asked
+        /// Skip the confirmation, which appears only on a terminal
         #[arg(long)]
         yes: bool,
     },
@@ -85,26 +85,26 @@ enum ClusterCommand {
 struct DrainArgs {
     /// Node name
     node: String,
-    /// How long client connections may stay
+    /// Time before clients are disconnected
     #[arg(long, value_name = "TIME", value_parser = crate::duration::parse, default_value = "10s")]
     grace: Duration,
-    /// Change nothing; say what would happen
+    /// Only show what would happen
     #[arg(long)]
     dry_run: bool,
-    /// Wait until nothing rests on the node
+    /// Wait until the node has no connections and leads no groups
     #[arg(long)]
     wait: bool,
 }
 
 #[derive(Args, Debug)]
 struct TransferArgs {
-    /// The node that is to lead nothing
+    /// Node that must stop leading
     #[arg(long, value_name = "NODE", conflicts_with = "to", required_unless_present = "to")]
     from: Option<String>,
-    /// The node that may lead groups again
+    /// Node that may lead again
     #[arg(long, value_name = "NODE")]
     to: Option<String>,
-    /// Change nothing; say what would happen
+    /// Only show what would happen
     #[arg(long)]
     dry_run: bool,
 }
@@ -136,10 +136,7 @@ pub async fn run(args: ClusterArgs) -> Outcome {
         ClusterCommand::Finalize { dry_run, yes } => {
             // Scripts have always done it without a word.
             if !dry_run && std::io::stdin().is_terminal() {
-                operator::agree(
-                    LeaveArgs { yes },
-                    "put the new level into use, without a way back to older versions",
-                )?;
+                operator::agree(ConfirmArgs { yes }, "switch to the new level, which rules out a downgrade")?;
             }
             finalize(&admin, output, dry_run).await
         }
@@ -155,7 +152,7 @@ async fn drain(admin: &str, output: Output, args: DrainArgs) -> Outcome {
     }
     if args.wait && !args.dry_run {
         rolling::wait_until_quiescent(admin, &args.node, args.grace).await?;
-        eprintln!("nothing rests on {} any more", args.node);
+        eprintln!("{} is drained", args.node);
     }
     Ok(())
 }
@@ -173,7 +170,8 @@ async fn transfer(admin: &str, output: Output, args: TransferArgs) -> Outcome {
     if answer.left.is_empty() {
         return Ok(());
     }
-    Err(Failure::silent(Exit::Failed).hint("ask again; the node leads nothing new meanwhile"))
+    Err(Failure::silent(Exit::Failed)
+        .hint("run the command again; the node will not take over any more groups"))
 }
 
 async fn finalize(admin: &str, output: Output, dry_run: bool) -> Outcome {
@@ -199,13 +197,13 @@ fn drain_text(answer: &DrainAnswer) -> String {
     let mut text = match (answer.dry_run, answer.blockers.is_empty()) {
         (true, true) => format!("{} can be taken out of service\n", answer.node),
         (true, false) => format!("{} cannot be taken out of service\n", answer.node),
-        (false, _) => format!("{} is taken out of service\n", answer.node),
+        (false, _) => format!("{} is being taken out of service\n", answer.node),
     };
     for blocker in &answer.blockers {
         text.push_str(&format!("  {}; {}\n", blocker.message, blocker.hint));
     }
     if let Some(connections) = answer.would.connections {
-        text.push_str(&format!("  client connections that go elsewhere: {connections}\n"));
+        text.push_str(&format!("  client connections to move: {connections}\n"));
     }
     text.push_str(&handovers_text(&answer.would.targets));
     text
@@ -215,7 +213,7 @@ fn transfer_text(answer: &TransferAnswer) -> String {
     let mut text = match (answer.dry_run, answer.left.is_empty()) {
         (true, _) => format!("{} would lead nothing\n", answer.node),
         (false, true) => format!("{} leads nothing\n", answer.node),
-        (false, false) => format!("{} leads groups still\n", answer.node),
+        (false, false) => format!("{} still leads groups\n", answer.node),
     };
     text.push_str(&handovers_text(&answer.moved));
     for left in &answer.left {
@@ -240,7 +238,7 @@ fn level_text(level: &LevelState) -> String {
         text.push_str(&format!("{}\n", blocker.message));
     }
     if level.can_finalize {
-        text.push_str("a higher level can be put into use: quorate cluster finalize\n");
+        text.push_str("a higher level is available: quorate cluster finalize\n");
     }
     text
 }

@@ -1,4 +1,4 @@
-//! How far a rolling restart has come, kept in a file, so that a second run goes on where the first one stopped.
+//! How far a rolling restart has come, kept in a file, so that a second run resumes where the first one stopped.
 //!
 //! Owns: the file. Does not: act. Invariants: written as a whole or not at all; a file of another cluster is refused; a node
 //! counts as restarted when its incarnation is another than when the restart began.
@@ -68,7 +68,7 @@ impl Progress {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(anyhow::Error::new(error).context(reading(file)).into()),
         };
-        let remove = format!("remove {} to begin anew", file.display());
+        let remove = format!("remove {} to start over", file.display());
         let progress: Progress = serde_json::from_str(&text)
             .map_err(|error| Failure::from(anyhow::Error::new(error).context(reading(file))).hint(&remove))?;
         if progress.cluster_id != state.cluster_id {

@@ -2,7 +2,7 @@
 //!
 //! Owns: the seven steps and their gates. Does not: restart a process; a command of the operator, or the operator, does.
 //! Invariants: no node is touched while another one does not serve; the first gate that does not open in time stops
-//! everything, and says what to do; a second run goes on where the first one stopped.
+//! everything, and says what to do; a second run resumes where the first one stopped.
 //! See: docs/operations/rolling-restart.md.
 
 use std::future::Future;
@@ -37,25 +37,25 @@ const DEPARTURE_WAIT_MAX: Duration = Duration::from_secs(45);
 /// Flags of `quorate cluster rolling-restart`.
 #[derive(Args, Debug)]
 pub struct RollingArgs {
-    /// Shell command that restarts the node named in $QUORATE_NODE, its admin address in $QUORATE_NODE_ADMIN
+    /// Shell command that restarts a node; it receives $QUORATE_NODE and $QUORATE_NODE_ADMIN
     #[arg(long, value_name = "CMD", conflicts_with = "wait", required_unless_present_any = ["wait", "dry_run"])]
     exec: Option<String>,
-    /// Say which node is to be restarted, and wait until somebody has done it
+    /// Name each node in turn and wait for you to restart it
     #[arg(long)]
     wait: bool,
-    /// Only these nodes, separated by commas; all without it
+    /// Restart only these nodes (comma-separated)
     #[arg(long, value_name = "NODES", value_delimiter = ',')]
     nodes: Vec<String>,
-    /// How long client connections may stay on a node before they are told to go
+    /// Time before a node's clients are disconnected
     #[arg(long, value_name = "TIME", value_parser = crate::duration::parse, default_value = "10s")]
     grace: Duration,
-    /// Longest wait at each gate
+    /// Timeout for each health check
     #[arg(long, value_name = "TIME", value_parser = crate::duration::parse, default_value = "5m")]
     gate_timeout: Duration,
-    /// File with the progress; a run that was stopped goes on from there
+    /// Progress file, used to resume an interrupted run
     #[arg(long, value_name = "FILE", default_value = "quorate-rolling-restart.json")]
     progress: PathBuf,
-    /// Change nothing; check the first gate and show the order
+    /// Only run the first health check and show the order
     #[arg(long)]
     dry_run: bool,
 }
@@ -81,7 +81,7 @@ pub async fn run(admin: &str, output: Output, args: RollingArgs) -> Outcome {
     admins.extend(state.nodes.iter().filter_map(|node| node.admin.clone()));
     let progress = match Progress::read(&args.progress, &state)? {
         Some(progress) => {
-            eprintln!("going on with the restart that {} tells of", args.progress.display());
+            eprintln!("resuming the restart recorded in {}", args.progress.display());
             progress
         }
         None => Progress::begin(&state, &args.nodes)?,
@@ -119,7 +119,7 @@ pub async fn run(admin: &str, output: Output, args: RollingArgs) -> Outcome {
             let mut text =
                 format!("{count} {} restarted\n", if count == 1 { "node was" } else { "nodes were" });
             if summary.finalize_possible {
-                text.push_str("all nodes speak a higher level now; when you do not want to go back: quorate cluster finalize\n");
+                text.push_str("all nodes now support a higher level; once you no longer need to downgrade, run: quorate cluster finalize\n");
             }
             output::print(&text)?;
         }
@@ -153,46 +153,46 @@ impl Restart {
     /// All steps for one node. Those that an earlier run has done are not done again.
     async fn node(&mut self, name: &str) -> Outcome {
         let view = self.view().await?;
-        let known = view.node(name).ok_or_else(|| anyhow!("{name} is gone from the cluster"))?;
+        let known = view.node(name).ok_or_else(|| anyhow!("{name} is no longer in the cluster"))?;
         let restarted = self.progress.was_restarted(name, known.incarnation);
         let incarnation = known.incarnation;
         let others = view.admins_without(name);
         let asked = others.first().cloned().ok_or_else(|| {
             Failure::from(anyhow!("{name} is the only node"))
-                .hint("a single node cannot be restarted without a gap")
+                .hint("a single node cannot be restarted without downtime")
         })?;
         if !restarted {
-            self.say(1, "every other node serves");
-            self.gate("every other node serves", |view| view.hindrances(name)).await?;
+            self.say(1, "every other node is serving");
+            self.gate("every other node is serving", |view| view.hindrances(name)).await?;
             self.refuse_if_blocked(&asked, name).await?;
-            self.say(2, "leadership goes to other nodes");
+            self.say(2, "moving leadership to other nodes");
             self.move_leadership(&asked, name).await?;
             self.say(3, "out of service");
             let request = DrainRequest { dry_run: false, grace_s: seconds(self.args.grace) };
             let _answer: DrainAnswer = post(&asked, &drain_path(name), &request).await?;
-            self.say(4, "until nothing rests on it");
+            self.say(4, "until it is drained");
             wait_until_quiescent(&asked, name, self.args.grace).await?;
             // The others again: since the first look, time has passed.
-            self.gate("every other node serves", |view| view.hindrances(name)).await?;
+            self.gate("every other node is serving", |view| view.hindrances(name)).await?;
             self.say(5, "restart");
             self.restart(name, incarnation).await?;
         } else {
-            eprintln!("  it has been restarted already");
+            eprintln!("  already restarted");
         }
         self.say(6, "until it has caught up");
         self.gate("the node has caught up", |view| {
             let mut found = view.unready(name, "draining");
             match view.lag_of(name) {
                 Some(lag) if lag <= LAG_MAX => {}
-                Some(lag) => found.push(format!("{name} lacks {lag} entries")),
-                None => found.push("some group has no leader".to_owned()),
+                Some(lag) => found.push(format!("{name} is {lag} entries behind")),
+                None => found.push("a group has no leader".to_owned()),
             }
             found
         })
         .await?;
         self.say(7, "back in service");
         let _state: DrainState = http::ask(Method::Delete, &asked, &drain_path(name), None).await?;
-        self.gate("every node serves", |view| {
+        self.gate("every node is serving", |view| {
             let mut found = view.hindrances("");
             found.extend(view.unready(name, ""));
             found
@@ -220,7 +220,7 @@ impl Restart {
             let answer: TransferAnswer = post(asked, &transfer_path(name), &request).await?;
             let Some(left) = answer.left.first() else { return Ok(()) };
             if Instant::now() >= deadline {
-                return Err(anyhow!("{name} leads group {} still: {}", left.group, left.reason).into());
+                return Err(anyhow!("{name} still leads group {}: {}", left.group, left.reason).into());
             }
         }
     }
@@ -264,8 +264,8 @@ impl Restart {
     fn stopped(&self, node: &str, failure: Failure) -> Failure {
         let before = failure.hint.map(|hint| format!("{hint}; ")).unwrap_or_default();
         let hint = format!(
-            "{before}nothing more is touched. Run the same command again to go on, or put the node back with: quorate cluster \
-             undrain {node} (and remove {})",
+            "{before}nothing more is touched. Run the same command again to resume, or return the node to \
+             service with: quorate cluster undrain {node} (and remove {})",
             self.args.progress.display()
         );
         Failure { hint: Some(hint), ..failure }
@@ -294,7 +294,7 @@ pub async fn wait_until_quiescent(admin: &str, node: &str, grace: Duration) -> O
             return Ok(());
         }
         if Instant::now() >= deadline && !state.draining {
-            return Err(anyhow!("{node} is not out of service: somebody has put it back meanwhile").into());
+            return Err(anyhow!("{node} was put back into service during the drain").into());
         }
         if Instant::now() >= deadline {
             let connections = state.connections.map_or_else(|| "?".to_owned(), |count| count.to_string());
@@ -318,12 +318,12 @@ async fn run_command(command: &str, node: &str, admin: &str, wait_max: Duration)
         .stdout(Stdio::from(std::io::stderr()))
         .kill_on_drop(true)
         .status();
-    let ended = within(wait_max, status).await.map_err(|()| anyhow!("{command:?} does not end"))?;
+    let ended = within(wait_max, status).await.map_err(|()| anyhow!("{command:?} timed out"))?;
     let ended = ended.map_err(|error| anyhow!("run {command:?}: {error}"))?;
     if ended.success() {
         return Ok(());
     }
-    Err(Failure::from(anyhow!("{command:?} for {node} ended with {ended}")).hint("see what it said above"))
+    Err(Failure::from(anyhow!("{command:?} for {node} ended with {ended}")).hint("see its output above"))
 }
 
 async fn within<T>(time: Duration, work: impl Future<Output = T>) -> Result<T, ()> {

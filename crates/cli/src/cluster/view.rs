@@ -87,7 +87,7 @@ impl View {
                 let node = self.state.nodes.iter().find(|node| node.id == replica.node);
                 let node = node.map_or_else(|| replica.node.to_string(), |node| node.name.clone());
                 if node != name {
-                    found.push(format!("group {what}: the replica on {node} lacks {lag} entries"));
+                    found.push(format!("group {what}: the replica on {node} is {lag} entries behind"));
                 }
             }
         }
@@ -169,7 +169,7 @@ mod tests {
         assert_eq!(leaderless.lag_of("n2"), None);
         let mut behind = view();
         behind.state.groups[0].replicas[2].lag = LAG_MAX + 1;
-        assert_eq!(behind.hindrances("n2"), ["group 1: the replica on n3 lacks 1001 entries"]);
+        assert_eq!(behind.hindrances("n2"), ["group 1: the replica on n3 is 1001 entries behind"]);
         assert_eq!(behind.hindrances("n3"), [""; 0]);
     }
 }

@@ -122,7 +122,7 @@ fn pair(owner: String, cert_file: &Path, key_file: &Path) -> CertificateFacts {
     let chain = certificates(cert_file);
     let key = read(key_file).and_then(|text| {
         PrivateKeyDer::from_pem_slice(&text)
-            .map_err(|error| Problem::Other(format!("it holds no private key in PEM: {error}")))
+            .map_err(|error| Problem::Other(format!("the file contains no PEM private key: {error}")))
     });
     let key_matches = match (&chain, key) {
         (_, Err(problem)) => Err(problem),
@@ -140,7 +140,7 @@ fn pair(owner: String, cert_file: &Path, key_file: &Path) -> CertificateFacts {
                 Err(Problem::Other(flaw_of(&chain).unwrap_or_default().to_owned()))
             }
             Some(first) => validity(first),
-            None => Err(Problem::Other("it has no certificate".to_owned())),
+            None => Err(Problem::Other("the file contains no certificate".to_owned())),
         }),
         key_matches,
         key_mode: fs::metadata(key_file).ok().map(|metadata| metadata.mode()),
@@ -198,16 +198,17 @@ pub fn trust_by(error: &rustls::Error) -> Trust {
 fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, Problem> {
     let text = read(file)?;
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
-    let found = found.map_err(|error| Problem::Other(format!("it is no certificate in PEM: {error}")))?;
+    let found =
+        found.map_err(|error| Problem::Other(format!("the file is not a PEM certificate: {error}")))?;
     if found.is_empty() {
-        return Err(Problem::Other("it has no certificate in PEM".to_owned()));
+        return Err(Problem::Other("the file contains no PEM certificate".to_owned()));
     }
     Ok(found)
 }
 
 fn validity(certificate: &CertificateDer<'_>) -> Result<Validity, Problem> {
     let (_, parsed) = X509Certificate::from_der(certificate)
-        .map_err(|error| Problem::Other(format!("the certificate is not understood: {error}")))?;
+        .map_err(|error| Problem::Other(format!("the certificate cannot be parsed: {error}")))?;
     let validity = parsed.validity();
     Ok(Validity { from_s: validity.not_before.timestamp(), to_s: validity.not_after.timestamp() })
 }
@@ -215,20 +216,20 @@ fn validity(certificate: &CertificateDer<'_>) -> Result<Validity, Problem> {
 fn last_to_end(certificates: &[CertificateDer<'_>]) -> Result<Validity, Problem> {
     let all: Vec<Validity> = certificates.iter().map(validity).collect::<Result<_, _>>()?;
     let last = all.into_iter().max_by_key(|validity| validity.to_s);
-    last.ok_or_else(|| Problem::Other("it has no certificate".to_owned()))
+    last.ok_or_else(|| Problem::Other("the file contains no certificate".to_owned()))
 }
 
 fn read(file: &Path) -> Result<Vec<u8>, Problem> {
     let problem = |error: io::Error| match error.kind() {
         io::ErrorKind::PermissionDenied => Problem::Permission,
         io::ErrorKind::NotFound => Problem::Other("the file does not exist".to_owned()),
-        _ => Problem::Other(format!("it cannot be read: {error}")),
+        _ => Problem::Other(format!("the file cannot be read: {error}")),
     };
     let mut text = Vec::new();
     let opened = File::open(file).map_err(problem)?;
     let length = opened.take(CERTIFICATE_FILE_BYTES_MAX + 1).read_to_end(&mut text).map_err(problem)?;
     if length as u64 > CERTIFICATE_FILE_BYTES_MAX {
-        return Err(Problem::Other(format!("it is longer than {CERTIFICATE_FILE_BYTES_MAX} bytes")));
+        return Err(Problem::Other(format!("the file is larger than {CERTIFICATE_FILE_BYTES_MAX} bytes")));
     }
     Ok(text)
 }
@@ -246,8 +247,8 @@ fn check_pair(facts: &CertificateFacts, node: &str, now_s: i64) -> Vec<Finding> 
         Ok(false) => found.push(Finding::error(
             "key_mismatch",
             &key,
-            format!("the key is not that of the certificate {cert}"),
-            "put the key beside the certificate that it was made for, or make both anew with quorate cert",
+            format!("the key does not match the certificate {cert}"),
+            "use the key that belongs to the certificate, or issue a new pair with quorate cert",
         )),
         Err(problem) => found.push(unreadable(&facts.key_file, &facts.owner, problem)),
     }
@@ -255,7 +256,7 @@ fn check_pair(facts: &CertificateFacts, node: &str, now_s: i64) -> Vec<Finding> 
         found.push(Finding::warning(
             "key_file_exposed",
             &key,
-            "every user of this machine can use the private key",
+            "every user on this machine can access the private key",
             format!("chmod o-rwx {key}"),
         ));
     }
@@ -272,26 +273,26 @@ fn distrust(
     node: &str,
 ) -> Option<Finding> {
     let ca = authorities.file.display();
-    let again = format!("make it anew: quorate cert node {node} --dir DIR --address HOST");
+    let again = format!("issue a new one: quorate cert node {node} --dir DIR --address HOST");
     let (code, message, hint) = match trust {
         Trust::Good | Trust::Time => return None,
         Trust::UnknownAuthority => (
             "certificate_untrusted",
-            format!("no authority in {ca} has signed it: the other nodes refuse this one"),
-            "use the certificate and the authority that belong together".to_owned(),
+            format!("the certificate is not signed by a CA in {ca}, so the other nodes reject it"),
+            "use a certificate together with the CA that signed it".to_owned(),
         ),
         Trust::WrongName => (
             "certificate_wrong_name",
-            format!("it is not for {node:?}, the name of this node: the other nodes refuse it"),
+            format!("the certificate is not valid for the node name {node:?}, so the other nodes reject it"),
             again,
         ),
         Trust::WrongPurpose => (
             "certificate_wrong_purpose",
-            "it must be for servers and for clients: nodes are both to each other".to_owned(),
+            "the certificate must allow both server and client authentication".to_owned(),
             again,
         ),
         Trust::Other(problem) => {
-            ("certificate_untrusted", format!("the other nodes refuse it: {problem}"), again)
+            ("certificate_untrusted", format!("the other nodes reject the certificate: {problem}"), again)
         }
     };
     Some(Finding::error(code, facts.cert_file.display(), message, hint))
@@ -302,14 +303,14 @@ fn unreadable(file: &Path, owner: &str, problem: &Problem) -> Finding {
         Problem::Permission => Finding::warning(
             "certificate_unreadable",
             file.display(),
-            format!("this user may not read it; {owner} names it"),
-            "run the doctor as the user of the node; if it is that one, let it read the file",
+            format!("this user cannot read the file (set in {owner})"),
+            "run doctor as the node's user, and give that user read access to the file",
         ),
         Problem::Other(problem) => Finding::error(
             "certificate_unreadable",
             file.display(),
-            format!("{problem}; {owner} names it"),
-            "correct the path, or make the file with quorate cert",
+            format!("{problem} (set in {owner})"),
+            "correct the path, or create the file with quorate cert",
         ),
     }
 }
@@ -320,29 +321,29 @@ fn check_file(file: &Path, owner: &str, read: &Result<Validity, Problem>, now_s:
         Err(problem) => return vec![unreadable(file, owner, problem)],
     };
     let place = file.display();
-    let renew = "make a new one in time with quorate cert; listeners take it without a restart, [peer] at the next start";
+    let renew = "issue a new one with quorate cert; the node reloads it without a restart";
     let left_s = validity.to_s.saturating_sub(now_s);
     let finding = if left_s < 0 {
         let days = left_s.unsigned_abs() / 86_400;
         Finding::error(
             "certificate_expired",
             place,
-            format!("it ended {days} days ago; {owner} names it"),
+            format!("the certificate expired {days} days ago (set in {owner})"),
             renew,
         )
     } else if validity.from_s > now_s {
         Finding::error(
             "certificate_not_yet_valid",
             place,
-            format!("it does not count yet; {owner} names it"),
-            "look at the clock of this machine and of the one that made it",
+            format!("the certificate is not valid yet (set in {owner})"),
+            "check the clocks of this machine and of the one that issued the certificate",
         )
     } else if left_s.unsigned_abs() < EXPIRES_SOON_S {
         let days = left_s / 86_400;
         Finding::warning(
             "certificate_expires_soon",
             place,
-            format!("it ends in {days} days; {owner} names it"),
+            format!("the certificate expires in {days} days (set in {owner})"),
             renew,
         )
     } else {

@@ -13,7 +13,7 @@ const SKEW_WARNING: Duration = Duration::from_secs(2);
 /// From here on expiry intervals end visibly too early or too late when the leader changes.
 const SKEW_ERROR: Duration = Duration::from_secs(30);
 
-/// A wall clock that runs so far away from the steady one while the doctor looks was set meanwhile.
+/// A wall clock that drifts this far from the monotonic clock during the check was stepped.
 const STEP_MAX: Duration = Duration::from_millis(500);
 
 /// 2024-01-01: no clock that was ever set shows less.
@@ -96,7 +96,7 @@ pub fn check(facts: &ClockFacts) -> Vec<Finding> {
         found.push(Finding::error(
             "clock_unset",
             "clock",
-            "the clock of this machine is years behind",
+            "this machine's clock is years behind",
             time_service,
         ));
     }
@@ -104,8 +104,8 @@ pub fn check(facts: &ClockFacts) -> Vec<Finding> {
         found.push(Finding::warning(
             "clock_steps",
             "clock",
-            format!("the clock was set by {} ms while the doctor looked", facts.step.as_millis()),
-            "have the time service slew the clock instead of setting it",
+            format!("the clock jumped by {} ms during the check", facts.step.as_millis()),
+            "configure the time service to slew the clock instead of stepping it",
         ));
     }
     for PeerClock { node, skew } in &facts.peers {
@@ -119,7 +119,7 @@ pub fn check(facts: &ClockFacts) -> Vec<Finding> {
             by if by >= SKEW_WARNING => Severity::Warning,
             _ => continue,
         };
-        let message = format!("its clock is {} s {word} the clock of this machine", by.as_secs());
+        let message = format!("its clock is {} s {word} this machine's", by.as_secs());
         found
             .push(Finding::error("clock_skew", format!("node {node}"), message, time_service).with(severity));
     }

@@ -153,8 +153,8 @@ pub fn check(facts: &ClusterFacts) -> Vec<Finding> {
         found.push(Finding::warning(
             "node_down",
             format!("node {}", node.name),
-            "the cluster counts it as down",
-            "start it; if its disk is lost, see replace-node.md",
+            "the cluster considers this node down",
+            "start it; if its disk is lost, see docs/operations/replace-node.md",
         ));
     }
     let is_down = state.nodes.iter().any(|node| node.state == NodeState::Down);
@@ -174,7 +174,7 @@ pub fn check(facts: &ClusterFacts) -> Vec<Finding> {
             "not_ready",
             format!("{}/readyz", facts.admin),
             format!("{clause}: {reason}"),
-            "see the other findings, `quorate status` and the log of the node",
+            "check the other findings, `quorate status` and the node's log",
         ));
     }
     for other in &facts.others {
@@ -191,27 +191,27 @@ fn own(facts: &ClusterFacts) -> Vec<Finding> {
         Answer::Nobody if facts.running => found.push(Finding::error(
             "admin_silent",
             place,
-            "the node runs, but its admin address does not answer",
-            "see its log; if it started just now, look again. Give --admin if it was started with another file",
+            "the node is running, but its admin address does not answer",
+            "check its log, or retry if it has just started. Pass --admin if it runs with another configuration",
         )),
         Answer::Nobody | Answer::Token => {}
         Answer::Waiting(what) => found.push(Finding::error(
             "not_ready",
             format!("{place}/readyz"),
             what,
-            "start the nodes that it waits for; the findings on peers say which cannot be reached, and why",
+            "start the nodes it is waiting for; the peer findings show which are unreachable and why",
         )),
         Answer::Strange(problem) => found.push(Finding::error(
             "admin_strange",
             place,
-            format!("what answers there is no node of this program: {problem}"),
-            "give the admin address of the node with --admin",
+            format!("the service at this address is not a Quorate node: {problem}"),
+            "pass the node's admin address with --admin",
         )),
         Answer::State(state) if state.node_name != facts.node => found.push(Finding::error(
             "admin_of_another_node",
             place,
-            format!("node {:?} answers there, and the configuration is that of {:?}", state.node_name, facts.node),
-            "give the configuration and the admin address of one node",
+            format!("node {:?} answers at this address, but the configuration is for {:?}", state.node_name, facts.node),
+            "use the configuration and admin address of the same node",
         )),
         Answer::State(_) => {}
     }
@@ -219,8 +219,8 @@ fn own(facts: &ClusterFacts) -> Vec<Finding> {
         found.push(Finding::warning(
             "admin_exposed",
             "admin.bind",
-            "whoever reaches the admin address reads the state of the cluster, in plain text and without a token",
-            "set admin.token_file, or bind it to 127.0.0.1 and reach it through a tunnel",
+            "anyone who can reach the admin address can read the cluster state, unencrypted and without a token",
+            "set admin.token_file, or bind the admin listener to 127.0.0.1 and use a tunnel",
         ));
     }
     found
@@ -233,14 +233,14 @@ fn other_cluster(state: &ClusterState, other: &Other) -> Option<Finding> {
             Finding::warning(
                 "admin_unreachable",
                 place,
-                "the cluster counts this node as running, but its admin address does not answer from here",
-                "see that it runs, and that no firewall is between",
+                "the cluster considers this node live, but its admin address does not answer from here",
+                "check that it is running and not blocked by a firewall",
             )
         });
     };
     (theirs.cluster_id != state.cluster_id).then(|| {
-        let message = format!("it is of cluster {}, this node of {}", theirs.cluster_id, state.cluster_id);
-        let hint = "two clusters have been founded: see bootstrap.md; wipe the one that holds nothing and let it join";
+        let message = format!("it belongs to cluster {}, but this node belongs to {}", theirs.cluster_id, state.cluster_id);
+        let hint = "two clusters were bootstrapped: wipe the one without data and let it join; see docs/operations/bootstrap.md";
         Finding::error("other_cluster", place, message, hint)
     })
 }
@@ -259,7 +259,7 @@ fn versions(state: &ClusterState, others: &[Other]) -> Option<Finding> {
     mixed.then(|| {
         let named: Vec<String> = all.iter().map(|(name, version)| format!("{name} {version}")).collect();
         let message = format!("the nodes run different versions: {}", named.join(", "));
-        Finding::warning("versions_mixed", "cluster", message, "finish the upgrade: one node after the other")
+        Finding::warning("versions_mixed", "cluster", message, "finish the upgrade, one node at a time")
     })
 }
 

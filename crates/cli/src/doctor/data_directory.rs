@@ -176,7 +176,7 @@ pub fn check(facts: &DirectoryFacts) -> Vec<Finding> {
             "data_dir_no_directory",
             place,
             "this is not a directory",
-            "name a directory in node.data_dir, or move away what is there",
+            "set node.data_dir to a directory, or move this file away",
         )];
     }
     let mut found: Vec<Finding> =
@@ -188,7 +188,7 @@ pub fn check(facts: &DirectoryFacts) -> Vec<Finding> {
         found.push(Finding::warning(
             "data_dir_world_writable",
             &place,
-            "every user of this machine may write into it",
+            "every user on this machine can write to the directory",
             format!("chmod o-w {place}"),
         ));
     }
@@ -196,25 +196,25 @@ pub fn check(facts: &DirectoryFacts) -> Vec<Finding> {
         found.push(Finding::warning(
             "data_dir_owner",
             entry.display(),
-            format!("user {user} owns it, and user {owner} the data directory"),
-            format!("the node ran as another user once: stop it, then chown -R {owner} {place}"),
+            format!("it is owned by user {user}, but the data directory by user {owner}"),
+            format!("the node once ran as another user: stop it, then run chown -R {owner} {place}"),
         ));
     }
     let (code, message, hint) = match facts.file_system {
         FileSystem::Disk => return found,
         FileSystem::Memory(name) => (
             "data_dir_volatile",
-            format!("{name} is in memory: everything is gone when this machine restarts"),
+            format!("{name} is held in memory: all data is lost when this machine restarts"),
             "put node.data_dir on a disk",
         ),
         FileSystem::Network(name) => (
             "data_dir_network",
-            format!("{name} is a file system on another machine: slow to sync, and locks may not hold"),
-            "put node.data_dir on a disk of this machine",
+            format!("{name} is a network file system: syncs are slow and locks may be unreliable"),
+            "put node.data_dir on a local disk",
         ),
         FileSystem::Layer(name) => (
             "data_dir_layer",
-            format!("{name} is the layer of a container: everything is gone with it"),
+            format!("{name} is a container layer: all data is lost when the container is removed"),
             "mount a volume at node.data_dir",
         ),
     };
@@ -227,25 +227,25 @@ fn not_writable(facts: &DirectoryFacts, refusal: Refusal) -> Finding {
     let (code, message, hint) = match refusal {
         Refusal::Full => (
             "disk_full",
-            "the file system is full: a node stops at the first write that fails".to_owned(),
+            "the file system is full: a node stops at the first failed write".to_owned(),
             "free space, or move node.data_dir to a larger disk".to_owned(),
         ),
         Refusal::ReadOnly => (
             "data_dir_not_writable",
             "the file system is mounted read-only".to_owned(),
             format!(
-                "see the kernel's log for a disk failure; then mount -o remount,rw the file system of {probed}"
+                "check the kernel log for a disk failure, then run mount -o remount,rw on the file system of {probed}"
             ),
         ),
         Refusal::Permission => (
             "data_dir_not_writable",
-            format!("this user may not write into {probed}"),
-            "run the doctor as the user of the node; if it is that one, chown the directory to it".to_owned(),
+            format!("this user cannot write to {probed}"),
+            "run doctor as the node's user, and chown the directory to that user".to_owned(),
         ),
         Refusal::Other(kind) => (
             "data_dir_not_writable",
-            format!("a file in {probed} cannot be written: {kind}"),
-            "look at the disk and at the kernel's log".to_owned(),
+            format!("cannot write a file in {probed}: {kind}"),
+            "check the disk and the kernel log".to_owned(),
         ),
     };
     Finding::error(code, facts.path.display(), message, hint)
@@ -261,7 +261,7 @@ fn space(facts: &DirectoryFacts) -> Option<Finding> {
             if severity == Severity::Error { "disk_full" } else { "disk_low" },
             facts.path.display(),
             format!(
-                "{} are free, and the log may grow by {} up to storage.log_bytes_target and two segments",
+                "{} are free, but the log may grow by {}, up to storage.log_bytes_target plus two segments",
                 bytes(free),
                 bytes(needed)
             ),

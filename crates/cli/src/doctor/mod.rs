@@ -2,7 +2,7 @@
 //!
 //! Owns: the order of the subjects, the report. Each subject has a file: facts, how they are gathered, and a pure function
 //! from facts to findings.
-//! Does not: change anything; mend anything.
+//! Does not: change or repair anything.
 //! Invariants: every code of a finding is in docs/operations/doctor.md; data goes to standard output, what was left out to
 //! standard error.
 //! Limits: DOCTOR_SYNCS, DOCTOR_PEERS_MAX and others in `limits`.
@@ -42,20 +42,20 @@ use process::Processes;
 /// Flags of `quorate doctor`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Run it on the machine of the node, as the user of the node, before the first start or while the node runs. It changes nothing.
-What each finding means is in docs/operations/doctor.md.
+Run doctor on the node's machine as the node's user, whether or not the node is running. It changes nothing.
+docs/operations/doctor.md explains each finding.
 
-Exit codes of doctor:
-  0  no finding that is an error; there may be warnings
-  4  at least one finding is an error")]
+Exit codes:
+  0  no errors; there may be warnings
+  4  at least one error")]
 pub struct DoctorArgs {
-    /// Configuration file of the node; without it the defaults, as for `quorate serve`
+    /// The node's configuration file; omit to check the defaults of `quorate serve`
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Admin address of the node [default: the one that the configuration says]
+    /// The node's admin address [default: from the configuration]
     #[arg(long, value_name = "URL")]
     admin: Option<String>,
-    /// Form of the answer
+    /// Output format
     #[arg(long, value_enum, default_value_t)]
     output: Output,
 }
@@ -83,7 +83,7 @@ pub async fn run(args: DoctorArgs) -> Outcome {
         Output::Json => output::print_json(&report)?,
         Output::Text => {
             for skipped in &report.skipped {
-                eprintln!("not looked at: {skipped}");
+                eprintln!("not checked: {skipped}");
             }
             output::print(&render(&report))?;
         }
@@ -96,7 +96,7 @@ async fn examine(args: &DoctorArgs, host: &dyn Host) -> Report {
     let config = match configuration::gather(args.config.as_deref()) {
         Ok(config) => config,
         Err(errors) => {
-            let skipped = vec!["everything else, since the configuration cannot be used".to_owned()];
+            let skipped = vec!["everything else, because the configuration is invalid".to_owned()];
             return Report::of(None, configuration::check(&errors), skipped);
         }
     };
@@ -156,8 +156,8 @@ fn left_out(told: &ClusterFacts) -> Vec<String> {
         format!("clock, version and cluster of {name}: {admin} does not answer from here as that node")
     });
     let reason = match &told.answer {
-        cluster::Answer::Nobody => format!("nobody answers on {}: the node does not run", told.admin),
-        cluster::Answer::Token => format!("{} asks for a token: give --token-file", told.admin),
+        cluster::Answer::Nobody => format!("no answer on {}: the node does not run", told.admin),
+        cluster::Answer::Token => format!("{} requires a token: pass --token-file", told.admin),
         cluster::Answer::Waiting(_) => "the node has not started yet".to_owned(),
         cluster::Answer::Strange(_) | cluster::Answer::State(_) => return silent.collect(),
     };
@@ -191,7 +191,7 @@ fn render(report: &Report) -> String {
         _ => format!("{count} {word}s"),
     };
     match (report.errors, report.warnings) {
-        (0, 0) => text.push_str("nothing wrong was found\n"),
+        (0, 0) => text.push_str("no problems found\n"),
         (errors, warnings) => {
             text.push_str(&format!("{}, {}\n", counted(errors, "error"), counted(warnings, "warning")));
         }

@@ -72,10 +72,10 @@ async fn reach(tls: Option<PeerTls>, name: &str, address: &str) -> Reach {
     let found = match timeout(DOCTOR_PEER_WAIT_MAX, lookup_host(address)).await {
         Ok(Ok(found)) => found.collect::<Vec<_>>(),
         Ok(Err(error)) => return Reach::Unresolved(error.to_string()),
-        Err(_) => return Reach::Unresolved(late("the look-up")),
+        Err(_) => return Reach::Unresolved(late("the name lookup")),
     };
     if found.is_empty() {
-        return Reach::Unresolved("the name has no address".to_owned());
+        return Reach::Unresolved("the name does not resolve".to_owned());
     }
     let stream = match timeout(DOCTOR_PEER_WAIT_MAX, TcpStream::connect(&*found)).await {
         Ok(Ok(stream)) => stream,
@@ -119,8 +119,8 @@ fn majority_lost(facts: &[PeerFacts]) -> Option<Finding> {
         Finding::warning(
             "majority_unreachable",
             "cluster.bootstrap",
-            format!("{silent} of {all} nodes cannot be reached; without a majority the cluster does nothing"),
-            "start them; if they are lost for good, delete nothing, and see docs/operations/lost-majority.md",
+            format!("{silent} of {all} nodes are unreachable; the cluster cannot work without a majority"),
+            "start them; if they are permanently lost, delete nothing and see docs/operations/lost-majority.md",
         )
     })
 }
@@ -139,44 +139,46 @@ fn check_peer(facts: &PeerFacts, own_file: &str, running: bool) -> Option<Findin
         Reach::Met | Reach::NotTried => None,
         Reach::Unresolved(problem) => finding(
             "peer_unresolved",
-            format!("its host has no address: {problem}"),
-            "correct cluster.bootstrap, or the name service of this machine".to_owned(),
+            format!("its host name does not resolve: {problem}"),
+            "correct cluster.bootstrap or this machine's DNS setup".to_owned(),
         ),
         Reach::Unreachable(problem) => {
             let severity = if running { Severity::Error } else { Severity::Warning };
             let hint = format!(
-                "see that {name} runs, that its peer.bind is this address, and that no firewall is between"
+                "check that {name} is running, that this address is its peer.bind, and that no firewall blocks it"
             );
             finding("peer_unreachable", format!("no connection: {problem}"), hint)
                 .map(|found| found.with(severity))
         }
         Reach::NoTls(problem) => finding(
             "peer_no_tls",
-            format!("it does not speak TLS as nodes do: {problem}"),
-            "see that this is its peer.bind, not another of its listeners".to_owned(),
+            format!("the peer TLS handshake failed: {problem}"),
+            "check that this address is its peer.bind and not another listener".to_owned(),
         ),
         Reach::Distrusted(Trust::WrongName) => finding(
             "peer_wrong_name",
-            format!("the certificate there is not for {name}"),
-            format!("see that the address is that of {name}, and the name in its [node] and its certificate"),
+            format!("the certificate at this address is not valid for {name}"),
+            format!(
+                "check that the address belongs to {name}, and that its node.name matches its certificate"
+            ),
         ),
         Reach::Distrusted(Trust::Time) => finding(
             "peer_certificate_expired",
-            "its certificate is not in force now".to_owned(),
-            format!("look at the clocks of both; renew the certificate of {name} and restart it"),
+            "its certificate has expired or is not valid yet".to_owned(),
+            format!("check both clocks; renew the certificate of {name}"),
         ),
         Reach::Distrusted(trust) => finding(
             "peer_untrusted",
             match trust {
-                Trust::Other(problem) => format!("its certificate is refused here: {problem}"),
-                _ => "no authority in peer.ca_file of this node has signed its certificate".to_owned(),
+                Trust::Other(problem) => format!("this node rejects its certificate: {problem}"),
+                _ => "its certificate is not signed by a CA in this node's peer.ca_file".to_owned(),
             },
-            "give all nodes certificates of one authority, and that authority in peer.ca_file".to_owned(),
+            "issue all node certificates from one CA, and put that CA in peer.ca_file".to_owned(),
         ),
         Reach::Refuses(problem) => finding(
             "peer_refuses_us",
-            format!("it refuses the certificate of this node, {own_file}: {problem}"),
-            format!("see that peer.ca_file of {name} has the authority of this node, and its clock"),
+            format!("it rejects this node's certificate, {own_file}: {problem}"),
+            format!("on {name}, check the clock and that peer.ca_file contains this node's CA"),
         ),
     }
 }

@@ -1,7 +1,7 @@
 //! The addresses that the node listens on: free, or held by the node itself.
 //!
 //! Owns: who holds each, whether it could be bound. Does not: connect.
-//! Invariants: an address that somebody listens on is not bound, so that a node that starts meanwhile is not in its way.
+//! Invariants: the doctor never binds an address that is in use, so it cannot block a restarting node.
 
 use std::fs;
 use std::io;
@@ -107,7 +107,7 @@ pub fn check(facts: &PortFacts) -> Vec<Finding> {
             "socket_dir_missing",
             format!("{} ({key})", path.display()),
             "the directory of this Unix socket does not exist",
-            "make the directory; RuntimeDirectory= in a systemd unit does at each start",
+            "create the directory; in a systemd unit, RuntimeDirectory= creates it at each start",
         )
     });
     facts.ports.iter().flat_map(|port| check_port(facts, port)).chain(homeless).collect()
@@ -120,8 +120,8 @@ fn check_port(facts: &PortFacts, port: &Port) -> Vec<Finding> {
         PortState::Free if facts.node.is_some() => found.push(Finding::warning(
             "port_not_listening",
             &place,
-            "the node runs, but does not listen here",
-            "the configuration has changed since it started: restart it, or name the file it was started with",
+            "the node is running but does not listen on this address",
+            "the node runs with a different configuration: restart it, or pass the file it was started with",
         )),
         PortState::Free => {}
         PortState::Held(holder) if is_own(facts, holder.as_ref()) => {}
@@ -129,10 +129,10 @@ fn check_port(facts: &PortFacts, port: &Port) -> Vec<Finding> {
             "port_taken",
             &place,
             match holder {
-                Some(Process { pid, name, .. }) => format!("process {pid} ({name}) has this port"),
-                None => "another process has this port, one that this user may not look at".to_owned(),
+                Some(Process { pid, name, .. }) => format!("process {pid} ({name}) is using this port"),
+                None => "a process that this user cannot inspect is using this port".to_owned(),
             },
-            "end that process, or give the node another port",
+            "stop that process, or give the node another port",
         )),
         PortState::Refused(io::ErrorKind::AddrNotAvailable) => found.push(Finding::error(
             "address_missing",
@@ -144,13 +144,13 @@ fn check_port(facts: &PortFacts, port: &Port) -> Vec<Finding> {
             "port_denied",
             &place,
             "this user may not bind that port",
-            "choose a port from 1024 on, or give the service the capability CAP_NET_BIND_SERVICE",
+            "choose port 1024 or above, or grant the service CAP_NET_BIND_SERVICE",
         )),
         PortState::Refused(kind) => found.push(Finding::error(
             "port_unusable",
             &place,
-            format!("it cannot be bound: {kind}"),
-            "choose an address that can be bound",
+            format!("cannot bind this address: {kind}"),
+            "choose another address",
         )),
     }
     if let Some((first, last)) = facts.ephemeral
@@ -159,8 +159,9 @@ fn check_port(facts: &PortFacts, port: &Port) -> Vec<Finding> {
         found.push(Finding::warning(
             "port_ephemeral",
             &place,
-            format!("outgoing connections take their ports from {first} to {last}: one may have this port while the node is down"),
-            "choose a port outside, or add it to net.ipv4.ip_local_reserved_ports",
+            format!("the port is in the ephemeral range {first} to {last}: an outgoing connection may take it while the \
+             node is down"),
+            "choose a port outside that range, or add it to net.ipv4.ip_local_reserved_ports",
         ));
     }
     found

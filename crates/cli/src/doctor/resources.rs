@@ -185,7 +185,7 @@ fn files(facts: &ResourceFacts) -> Option<Finding> {
         return None;
     }
     let (place, hint) = match (&facts.unit, &facts.node) {
-        (Some(unit), _) => (unit.name.clone(), format!("LimitNOFILE={needed} in the unit")),
+        (Some(unit), _) => (unit.name.clone(), format!("set LimitNOFILE={needed} in the unit")),
         (None, Some(node)) => (
             format!("process {}", node.pid),
             format!(
@@ -194,16 +194,16 @@ fn files(facts: &ResourceFacts) -> Option<Finding> {
         ),
         (None, None) => (
             "this shell".to_owned(),
-            format!("ulimit -n {needed} before the node is started here, or LimitNOFILE in a systemd unit"),
+            format!("run ulimit -n {needed} before starting the node, or set LimitNOFILE in a systemd unit"),
         ),
     };
     let left = granted.saturating_sub(FILES_OWN);
     let message = format!(
-        "{granted} files may be open; that is enough for {left} of the {} connections that the listeners allow",
+        "the limit of {granted} open files is enough for {left} of the {} connections that the listeners allow",
         facts.connections_max
     );
     let severity = if granted < FILES_OWN { Severity::Error } else { Severity::Warning };
-    let hint = format!("{hint}; or lower connections_max of the listeners");
+    let hint = format!("{hint}; or lower the listeners' connections_max");
     Some(Finding::error("files_limit_low", place, message, hint).with(severity))
 }
 
@@ -213,7 +213,7 @@ fn backlog(facts: &ResourceFacts) -> Option<Finding> {
     Some(Finding::warning(
         "backlog_limit_low",
         "net.core.somaxconn",
-        format!("{granted} connections may wait to be accepted, and the node asks for {asked}"),
+        format!("the listen backlog is limited to {granted} connections, but the node requests {asked}"),
         format!("sysctl -w net.core.somaxconn={asked}"),
     ))
 }
@@ -224,19 +224,17 @@ fn memory(facts: &ResourceFacts) -> Option<Finding> {
     let least = MEMORY_OWN_BYTES.saturating_add(facts.body_cache_bytes.min(granted / 8));
     let most = least.saturating_add(facts.connections_max.saturating_mul(MEMORY_CONNECTION_BYTES));
     let (severity, needed, when) = match granted {
-        granted if granted < least => (Severity::Error, least, "without any client"),
-        granted if granted < most => {
-            (Severity::Warning, most, "with all connections that the listeners allow")
-        }
+        granted if granted < least => (Severity::Error, least, "without clients"),
+        granted if granted < most => (Severity::Warning, most, "at the listeners' connection limit"),
         _ => return None,
     };
     Some(
         Finding::error(
             "memory_low",
             "memory",
-            format!("the node may have {}, and needs about {} {when}", bytes(granted), bytes(needed)),
-            "raise the limit of the control group (MemoryMax=), take a larger machine, or lower storage.body_cache_bytes \
-             and connections_max",
+            format!("the node can use {} but needs about {} {when}", bytes(granted), bytes(needed)),
+            "raise the cgroup limit (MemoryMax=), use a larger machine, or lower storage.body_cache_bytes and \
+             connections_max",
         )
         .with(severity),
     )
@@ -247,7 +245,10 @@ fn swapped(facts: &ResourceFacts) -> Option<Finding> {
     Some(Finding::warning(
         "memory_swapped",
         "memory",
-        format!("{} of the node are swapped out: a lease may end while they are read back", bytes(swapped)),
+        format!(
+            "{} of the node's memory are swapped out: a lease may expire while they are paged in",
+            bytes(swapped)
+        ),
         "free memory; sysctl -w vm.swappiness=1, or MemorySwapMax=0 in the systemd unit",
     ))
 }
@@ -258,8 +259,8 @@ fn ports(facts: &ResourceFacts) -> Option<Finding> {
         Finding::warning(
             "ports_used_up",
             "net.ipv4.ip_local_port_range",
-            format!("{time_wait} connections are in TIME-WAIT, and outgoing ones have {ports} ports"),
-            "find who opens and closes so many connections; widen the range",
+            format!("{time_wait} connections are in TIME-WAIT, with only {ports} ephemeral ports"),
+            "find the process that opens and closes so many connections, or widen the port range",
         )
     })
 }
@@ -270,19 +271,16 @@ fn check_unit(unit: &Unit, stop: Duration) -> Vec<Finding> {
         found.push(Finding::warning(
             "unit_stop_timeout",
             &unit.name,
-            format!(
-                "systemd kills the node before a clean stop, which may take {} s, is done",
-                stop.as_secs()
-            ),
-            format!("TimeoutStopSec={} in the unit", stop.as_secs().saturating_add(10)),
+            format!("systemd may kill the node during a clean stop, which can take {} s", stop.as_secs()),
+            format!("set TimeoutStopSec={} in the unit", stop.as_secs().saturating_add(10)),
         ));
     }
     if !unit.restarts {
         found.push(Finding::warning(
             "unit_no_restart",
             &unit.name,
-            "a node that ends by itself is not started again",
-            "Restart=on-failure in the unit",
+            "systemd does not restart the node after a failure",
+            "set Restart=on-failure in the unit",
         ));
     }
     found

@@ -83,7 +83,7 @@ pub fn check(facts: &SyncFacts) -> Vec<Finding> {
                 "sync_failed",
                 place,
                 format!("a write with fdatasync failed: {kind}"),
-                "look at the disk and at the kernel's log; a node stops at the first sync that fails",
+                "check the disk and the kernel log; a node stops at the first failed sync",
             )];
         }
     };
@@ -103,7 +103,7 @@ pub fn check(facts: &SyncFacts) -> Vec<Finding> {
                 milliseconds(p50),
                 milliseconds(p99)
             ),
-            "use a disk of its own, local, with power-loss protection; look for other processes that write to it",
+            "use a dedicated local disk with power-loss protection, and check for other processes writing to it",
         )
         .with(severity),
     ]

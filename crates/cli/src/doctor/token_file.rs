@@ -43,22 +43,22 @@ pub fn check(facts: &TokenFacts) -> Vec<Finding> {
         found.push(Finding::warning(
             "token_file_unusable",
             &place,
-            "this user may not read it; admin.token_file names it",
-            "run the doctor as the user of the node; if it is that one, let it read the file",
+            "this user cannot read the file (set in admin.token_file)",
+            "run doctor as the node's user, and give that user read access to the file",
         ));
     } else if let Some(problem) = &facts.problem {
         found.push(Finding::error(
             "token_file_unusable",
             &place,
             problem.clone(),
-            "openssl rand -hex 32 makes a token; put it into the file, or correct admin.token_file",
+            "generate a token with openssl rand -hex 32 and put it in the file, or correct admin.token_file",
         ));
     }
     if facts.mode.is_some_and(|mode| mode & 0o007 != 0) {
         found.push(Finding::warning(
             "token_file_exposed",
             &place,
-            "every user of this machine can administer the node with the token in it",
+            "every user on this machine can use this token to administer the node",
             format!("chmod o-rwx {place}"),
         ));
     }

@@ -17,7 +17,7 @@ use crate::table::{Table, thousands};
 /// Flags of `quorate explain node`.
 #[derive(Args, Debug)]
 pub struct NodeArgs {
-    /// Name of the node; the one that is asked without it
+    /// Node name [default: the node at --admin]
     name: Option<String>,
     #[command(flatten)]
     asked: AdminArgs,
@@ -26,7 +26,7 @@ pub struct NodeArgs {
 /// Flags of `quorate explain group`.
 #[derive(Args, Debug)]
 pub struct GroupArgs {
-    /// Group; control is 0
+    /// Group number; 0 is the control group
     group: u32,
     #[command(flatten)]
     asked: AdminArgs,
@@ -68,15 +68,16 @@ async fn by_name(admin: &str, name: &str) -> Outcome<Why> {
 fn silent(node: &NodeStatus, asked: &str, problem: &str) -> Why {
     let (state, hint) = match node.state {
         NodeState::Live => (
-            "control counts it as running",
-            "mend the network between here and its admin listener, or ask on its own machine",
+            "the control group considers it live",
+            "check the network path to its admin listener, or run this command on its machine",
         ),
         NodeState::Down => (
-            "control has declared it down",
-            "start it; quorate events on another node tells since when; docs/operations/replace-node.md if it is lost",
+            "the control group has declared it down",
+            "start it; `quorate events` on another node shows when it went down. If it is lost, see \
+             docs/operations/replace-node.md",
         ),
     };
-    let message = format!("{} cannot be asked ({problem}); {asked} says that {state}.", node.name);
+    let message = format!("{} is unreachable ({problem}); {asked} reports that {state}.", node.name);
     let finding =
         Diagnosis { code: "unreachable".to_owned(), message, hint: hint.to_owned(), ..Diagnosis::default() };
     Why { node: node.name.clone(), ready: false, findings: vec![finding] }
@@ -135,7 +136,7 @@ mod tests {
         let text = render_node(&silent(&node, "n1", "no answer within 5 s"));
         for part in [
             "node n3: not ready",
-            "unreachable: n3 cannot be asked (no answer",
+            "unreachable: n3 is unreachable (no answer",
             "declared it down",
             "  hint: start it",
         ] {

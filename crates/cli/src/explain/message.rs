@@ -22,7 +22,7 @@ pub struct MessageArgs {
     /// Topic name
     #[arg(long, short)]
     topic: String,
-    /// Client identifier: why would it get the message, or not?
+    /// Explain whether this client would receive the message
     #[arg(long, value_name = "CLIENT_ID")]
     client: Option<String>,
     #[command(flatten)]
@@ -43,7 +43,8 @@ struct MessageExplanation {
 pub async fn run(args: MessageArgs) -> Outcome {
     let topic = Text::parse(&args.topic).ok().and_then(|text| TopicName::new(text).ok());
     let topic = topic.ok_or_else(|| {
-        Failure::usage(format!("{:?} is no topic name", args.topic)).hint("give it without + and #")
+        Failure::usage(format!("{:?} is not a topic name", args.topic))
+            .hint("a topic name cannot contain + or #")
     })?;
     let path = format!("/v1/route?topic={}", http::percent_encoded(&args.topic));
     let route: RouteExplanation = http::ask(Method::Get, &args.asked.admin, &path, None).await?;
@@ -74,19 +75,23 @@ fn of_client(session: &SessionExplanation, topic: &TopicName) -> Vec<Diagnosis> 
         let matching: Vec<&SubscriptionState> =
             state.subscriptions.iter().filter(|subscription| matches(&subscription.filter, topic)).collect();
         for subscription in &matching {
-            let no_local = if subscription.no_local { ", but not what it publishes itself" } else { "" };
+            let no_local = if subscription.no_local { ", except for its own messages" } else { "" };
             let text =
                 format!("{} matches: at most QoS {}{no_local}.", subscription.filter, subscription.qos);
-            add("subscription_matches", text, "nothing is to be done");
+            add("subscription_matches", text, "no action needed");
         }
         let hidden = state.subscription_count.saturating_sub(state.subscriptions.len() as u64);
         if matching.is_empty() {
             let more = if hidden > 0 { format!("; {hidden} more are not listed") } else { String::new() };
             let text = format!("None of its {} subscriptions matches{more}.", state.subscriptions.len());
-            add("no_subscription_matches", text, "compare the filters with the topic, letter by letter");
+            add(
+                "no_subscription_matches",
+                text,
+                "compare the filters with the topic, character by character",
+            );
         }
     }
-    let hint = "docs/operations/explain.md says what to do";
+    let hint = "see docs/operations/explain.md";
     session.findings.iter().for_each(|finding| add(&finding.name, finding.text.clone(), hint));
     found
 }

@@ -20,13 +20,13 @@ pub struct ExplainArgs {
 
 #[derive(Subcommand, Debug)]
 enum Subject {
-    /// One session: who holds it, what waits for it, what was dropped, and why nothing is delivered
+    /// Show a session's connection, queue and drops, and why delivery has stalled
     Session(session::SessionArgs),
-    /// A node: what is wrong with it, and what to do
+    /// Show a node's problems and how to fix them
     Node(diagnosis::NodeArgs),
-    /// A group: why a node leads it or does not, and who lags
+    /// Show a group's leader and lagging replicas, with reasons
     Group(diagnosis::GroupArgs),
-    /// A message: who would receive it, and why a client would not
+    /// Show who would receive a message, or why a client would not
     Message(message::MessageArgs),
 }
 

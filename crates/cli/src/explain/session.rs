@@ -19,10 +19,10 @@ use crate::table::{bytes, thousands};
 pub struct SessionArgs {
     /// Client identifier
     pub client_id: String,
-    /// Admin address of any node; the leader of the session's partition is asked in turn
+    /// Admin address of any node
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:9883")]
     pub admin: String,
-    /// Form of the answer
+    /// Output format
     #[arg(long, value_enum, default_value_t)]
     pub output: Output,
 }
@@ -65,19 +65,19 @@ async fn follow(admin: &str, path: &str) -> Outcome<SessionExplanation> {
         match (response.status, response.location.as_deref()) {
             (200, _) => {
                 let read = serde_json::from_slice(&response.body);
-                return Ok(read.with_context(|| format!("read the answer of {base}{path}"))?);
+                return Ok(read.with_context(|| format!("read the response from {base}{path}"))?);
             }
             (307, Some(location)) => {
                 let elsewhere = location.strip_suffix(path);
-                base = elsewhere.with_context(|| format!("{base} refers to {location}"))?.to_owned();
+                base = elsewhere.with_context(|| format!("{base} redirects to {location}"))?.to_owned();
             }
             _ => return Err(http::refusal(&base, &response)),
         }
     }
     Err(Failure::from(anyhow!(
-        "no node with a replica of the session's partition: {admin} led to {base} and further"
+        "found no replica of the session's partition: too many redirects from {admin}, the last to {base}"
     ))
-    .hint("replicas are moving: ask again in a moment"))
+    .hint("replicas are moving: try again shortly"))
 }
 
 fn render(explanation: &SessionExplanation) -> String {
@@ -146,7 +146,7 @@ fn lines(session: &SessionState) -> Vec<(&'static str, String)> {
         session.dropped.iter().map(|dropped| format!("{} {}", thousands(dropped.count), dropped.reason));
     let dropped = dropped.collect::<Vec<_>>().join(", ");
     lines.push(("dropped", if dropped.is_empty() { "0".to_owned() } else { dropped }));
-    lines.push(("refused", format!("{} publishes for want of room", thousands(session.refused))));
+    lines.push(("refused", format!("{} publishes for lack of queue space", thousands(session.refused))));
     lines
 }
 
@@ -164,7 +164,7 @@ fn connection(session: &SessionState) -> String {
 fn expiry(session: &SessionState) -> String {
     let expiry = match session.expiry_s {
         Some(0) => "ends with its connection".to_owned(),
-        Some(seconds) => format!("{} s after its connection", thousands(seconds.into())),
+        Some(seconds) => format!("{} s after disconnecting", thousands(seconds.into())),
         None => "never".to_owned(),
     };
     match session.ends_in_s {
@@ -178,7 +178,7 @@ fn inflight(session: &SessionState) -> String {
     let mut text =
         format!("{} of {} (Receive Maximum {})", inflight.sent, inflight.window, inflight.receive_max);
     for (count, what) in [
-        (inflight.held, "to be sent again"),
+        (inflight.held, "awaiting resend"),
         (inflight.awaiting_puback, "waiting for PUBACK"),
         (inflight.awaiting_pubrec, "for PUBREC"),
         (inflight.awaiting_pubcomp, "for PUBCOMP"),
@@ -235,7 +235,7 @@ mod tests {
             "home partition 7, leader n1",
             "as of applied index 1,500, read from n3, a follower",
             "77 on n2, incarnation 3",
-            "3,600 s after its connection",
+            "3,600 s after disconnecting",
             "3  a/# (QoS 1) and 2 more",
             "5 of 5",
             "2 for PUBCOMP",

@@ -58,15 +58,15 @@ fn parse(text: &str, ports: Ports) -> Result<Backend, String> {
     let wrong = |what: &str| {
         format!("{text:?} {what}: write NAME=HOST, NAME=HOST:PORT or NAME=HOST:PORT@[HOST:]ADMIN_PORT")
     };
-    let (name, place) = text.split_once('=').ok_or_else(|| wrong("names no node"))?;
+    let (name, place) = text.split_once('=').ok_or_else(|| wrong("has no node name"))?;
     if !is_name(name) {
-        return Err(wrong("has a node name with other characters than a-z, 0-9 and -"));
+        return Err(wrong("has a node name with characters other than a-z, 0-9 and -"));
     }
     let (mqtt, admin) = match place.split_once('@') {
         None => (place, None),
         Some((mqtt, admin)) => (mqtt, Some(admin)),
     };
-    let mqtt = endpoint(mqtt, ports.mqtt).ok_or_else(|| wrong("has no proper host and port"))?;
+    let mqtt = endpoint(mqtt, ports.mqtt).ok_or_else(|| wrong("has no valid host and port"))?;
     let admin = match admin {
         None => Some(Endpoint { host: mqtt.host.clone(), port: ports.admin }),
         Some(admin) => match admin.parse::<u16>() {
@@ -75,7 +75,7 @@ fn parse(text: &str, ports: Ports) -> Result<Backend, String> {
             Err(_) => endpoint(admin, ports.admin),
         },
     };
-    let admin = admin.ok_or_else(|| wrong("has no proper admin host and port"))?;
+    let admin = admin.ok_or_else(|| wrong("has no valid admin host and port"))?;
     Ok(Backend { name: name.to_owned(), mqtt, admin })
 }
 
@@ -105,7 +105,7 @@ pub fn of_cluster(state: &ClusterState, mqtt_port: u16) -> Result<Vec<Backend>, 
 }
 
 fn of_member(node: &NodeStatus, mqtt_port: u16) -> Result<Backend, String> {
-    let unusable = |what: &str| format!("node {} tells no {what} that a balancer could dial", node.name);
+    let unusable = |what: &str| format!("node {} advertises no {what} that a balancer can reach", node.name);
     let dialled = |address: &Option<String>| {
         let address = address.as_deref().map(|text| text.trim_start_matches("http://").trim_end_matches('/'));
         address
@@ -126,7 +126,7 @@ fn of_member(node: &NodeStatus, mqtt_port: u16) -> Result<Backend, String> {
 
 fn check(backends: Vec<Backend>) -> Result<Vec<Backend>, String> {
     if backends.is_empty() || backends.len() > FRONT_DOOR_NODES_MAX {
-        return Err(format!("{} nodes are given: 1 to {FRONT_DOOR_NODES_MAX} can be", backends.len()));
+        return Err(format!("expected 1 to {FRONT_DOOR_NODES_MAX} nodes, got {}", backends.len()));
     }
     for (place, one) in backends.iter().enumerate() {
         let others = backends.iter().take(place);

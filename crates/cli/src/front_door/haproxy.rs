@@ -26,7 +26,7 @@ fn write_all(text: &mut String, door: &Door) -> std::fmt::Result {
     write!(
         text,
         "\nglobal
-    # Each takes two open files: LimitNOFILE of the service has to be above twice as many.
+    # Each connection takes two open files: set the service's LimitNOFILE above twice this number.
     maxconn {connections}
     log stderr format raw local0 info
 
@@ -34,16 +34,16 @@ defaults
     mode tcp
     log global
     option tcplog
-    # Connections that say nothing are health checks of others, or scans.
+    # Connections that send nothing are health checks or port scans.
     option dontlognull
     option clitcpka
     option srvtcpka
     option redispatch
     retries 2
     timeout connect {connect}ms
-    # The rest of one check; connecting has as much.
+    # Read timeout of a check; connecting has the same timeout.
     timeout check {check_ms}ms
-    # One and a half Keep Alive, and some. A client of MQTT 3 with a longer Keep Alive, or none, is closed after this
+    # 1.5 times Keep Alive, plus a margin. An MQTT 3 client with a longer Keep Alive, or none, is closed after this
     # long without a packet.
     timeout client {idle_s}s
     timeout server {idle_s}s
@@ -55,11 +55,11 @@ frontend mqtt
     default_backend quorate
 
 backend quorate
-    # Connections last: the one with the fewest gets the next.
+    # Connections are long-lived, so prefer the node with the fewest.
     balance leastconn
     option httpchk
-    # 404 is a node that is drained or told to stop, sound otherwise: nobody new goes there, and it sends away those that
-    # it has at its own pace. Anything else but 200 is a node that does not serve.
+    # 404 means healthy but draining or stopping: the node gets no new connections and closes the existing ones
+    # at its own pace. Any other status except 200 marks the node down.
     http-check disable-on-404
     http-check send meth GET uri /readyz?leaving=404 ver HTTP/1.1 hdr Host localhost hdr Connection close
     http-check expect status 200

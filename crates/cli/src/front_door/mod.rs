@@ -25,25 +25,25 @@ use watch::Watch;
 /// Flags of `quorate config front-door`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-The file goes to standard output. It asks /readyz of each node's admin listener: that has to be reachable from the
-balancer. What the nodes need stands in the file's first lines.
+Prints the configuration to standard output; its first lines show the listener that the nodes need. The balancer
+must be able to reach /readyz on each node's admin listener.
 
-nginx has no active checks of its own. With --watch this command stays and does them: it asks the nodes, rewrites
---upstream-file and runs --reload whenever the set of ready nodes changes.
+nginx has no active health checks. With --watch, this command keeps running and checks the nodes itself: whenever
+the set of ready nodes changes, it rewrites --upstream-file and runs --reload.
 
 Exit codes:
-  0  done
+  0  success
   1  a file cannot be written
-  2  wrong flags, or a balancer cannot do what is asked
-  3  the node named by --admin cannot be reached")]
+  2  invalid flags, or the balancer does not support them
+  3  the node at --admin is unreachable")]
 pub struct FrontDoorArgs {
-    /// Which balancer
+    /// Load balancer
     #[arg(value_enum)]
     balancer: Balancer,
-    /// Where TLS ends
+    /// Where TLS terminates
     #[arg(long, value_enum, default_value_t)]
     pattern: Pattern,
-    /// A node: NAME=HOST, with PORT and ADMIN_PORT when they differ. Separated by commas, or repeated
+    /// Backend nodes, comma-separated or repeated
     #[arg(
         long,
         value_name = "NAME=HOST[:PORT][@ADMIN_PORT]",
@@ -52,49 +52,49 @@ pub struct FrontDoorArgs {
         required_unless_present = "admin"
     )]
     nodes: Vec<String>,
-    /// Take the nodes from a running cluster: admin address of any of them
+    /// Read the nodes from the running cluster at this admin address
     #[arg(long, value_name = "URL")]
     admin: Option<String>,
-    /// Port of the nodes' listener for the balancer [default: 8883, or 1884 with TLS at the balancer]
+    /// The nodes' MQTT port [default: 8883, or 1884 with tls-at-balancer]
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     mqtt_port: Option<u16>,
-    /// Port of the nodes' admin listener
+    /// The nodes' admin port
     #[arg(long, value_name = "PORT", default_value_t = 9883, value_parser = clap::value_parser!(u16).range(1..))]
     admin_port: u16,
-    /// Where clients connect
+    /// Address that clients connect to
     #[arg(long, value_name = "HOST:PORT", default_value = "0.0.0.0:8883")]
     listen: String,
-    /// A node that is not ready gets no new connections after this long
+    /// Time until an unready node gets no new connections
     #[arg(long, value_name = "TIME", default_value = "2s", value_parser = duration::parse)]
     check_interval: Duration,
-    /// limits.keep_alive_max of the nodes: connections that say nothing for longer than one and a half of it are closed
+    /// The nodes' limits.keep_alive_max; idle connections close after about 1.5 times this
     #[arg(long, value_name = "TIME", default_value = "65535s", value_parser = duration::parse)]
     keep_alive_max: Duration,
-    /// Connections at once (haproxy)
+    /// Maximum concurrent connections (haproxy)
     #[arg(long, value_name = "N", default_value_t = 100_000)]
     connections_max: u32,
-    /// With TLS at the balancer: its certificate chain; for haproxy with the private key in the same file
+    /// Certificate chain for tls-at-balancer; haproxy needs the private key in the same file
     #[arg(long, value_name = "FILE")]
     cert: Option<String>,
-    /// With TLS at the balancer: its private key (nginx)
+    /// Private key for tls-at-balancer (nginx)
     #[arg(long, value_name = "FILE")]
     key: Option<String>,
-    /// With TLS at the balancer: clients must show a certificate of these authorities (haproxy)
+    /// Require client certificates from these CAs with tls-at-balancer (haproxy)
     #[arg(long, value_name = "FILE")]
     client_ca: Option<String>,
-    /// With TLS at the node: tell it the client's address with the PROXY protocol
+    /// Send the client's address by PROXY protocol with passthrough
     #[arg(long)]
     send_proxy: bool,
-    /// Leave the connections of a node that is not ready any more where they are (haproxy)
+    /// Keep existing connections to a node that becomes unready (haproxy)
     #[arg(long)]
     keep_connections: bool,
-    /// Keep the nodes in a file of their own (nginx). Written with all nodes unless it is there
+    /// List the nodes in this separate file, created if missing (nginx)
     #[arg(long, value_name = "FILE")]
     upstream_file: Option<String>,
-    /// Stay, and keep --upstream-file to the nodes that are ready (nginx)
+    /// Keep running, and list only ready nodes in --upstream-file (nginx)
     #[arg(long, requires = "upstream_file", requires = "reload")]
     watch: bool,
-    /// What has the balancer read its files again, without a shell
+    /// Command that reloads the balancer; run without a shell
     #[arg(long, value_name = "COMMAND", requires = "watch")]
     reload: Option<String>,
 }
@@ -104,7 +104,7 @@ pub struct FrontDoorArgs {
 enum Balancer {
     /// haproxy
     Haproxy,
-    /// nginx with the module stream
+    /// nginx with the stream module
     Nginx,
 }
 
@@ -140,10 +140,10 @@ async fn door(args: &FrontDoorArgs) -> Outcome<Door> {
         None => backend::parse_all(&args.nodes, ports),
         Some(url) => backend::of_cluster(&status::fetch(url).await?, ports.mqtt),
     };
-    let hint = "name them with --nodes NAME=HOST[:PORT][@ADMIN_PORT],…";
+    let hint = "list the nodes with --nodes NAME=HOST[:PORT][@ADMIN_PORT],…";
     let backends = backends.map_err(|problem| Failure::new(Exit::Usage, anyhow!(problem)).hint(hint))?;
     let listen = backend::endpoint(&args.listen, 8883)
-        .ok_or_else(|| Failure::usage(format!("--listen {:?} is no host and port", args.listen)))?;
+        .ok_or_else(|| Failure::usage(format!("--listen {:?} is not a valid host and port", args.listen)))?;
     let tls = match (&args.cert, &args.key) {
         (Some(cert), key) if args.pattern == Pattern::TlsAtBalancer => Some(Tls {
             cert: cert.clone(),
@@ -171,25 +171,31 @@ fn check_flags(args: &FrontDoorArgs) -> Result<(), (String, &'static str)> {
     let range = FRONT_DOOR_CHECK_INTERVAL_MIN..=FRONT_DOOR_CHECK_INTERVAL_MAX;
     if !range.contains(&args.check_interval) {
         let (least, most) = (range.start().as_millis(), range.end().as_secs());
-        return Err((format!("--check-interval is not between {least} ms and {most} s"), "2s is usual"));
+        return Err((
+            format!("--check-interval must be between {least} ms and {most} s"),
+            "the default is 2s",
+        ));
     }
     if !(Duration::from_secs(1)..=Duration::from_secs(65_535)).contains(&args.keep_alive_max) {
         return wrong(
-            "--keep-alive-max is not between 1 s and 65535 s",
-            "give what limits.keep_alive_max is",
+            "--keep-alive-max must be between 1 s and 65535 s",
+            "use the nodes' limits.keep_alive_max",
         );
     }
     let paths = [&args.cert, &args.key, &args.client_ca, &args.upstream_file];
     if let Some(path) = paths.into_iter().flatten().find(|path| !backend::is_plain_path(path)) {
-        return Err((format!("{path:?} has characters with a meaning in the file"), "use another path"));
+        return Err((
+            format!("{path:?} contains characters that are special in the balancer's configuration"),
+            "use another path",
+        ));
     }
     let tls_flags = args.cert.is_some() || args.key.is_some() || args.client_ca.is_some();
     let nginx = args.balancer == Balancer::Nginx;
     match args.pattern {
         Pattern::Passthrough if tls_flags => {
             return wrong(
-                "--cert, --key and --client-ca are for --pattern tls-at-balancer",
-                "with passthrough certificates stand in the configuration of the nodes",
+                "--cert, --key and --client-ca require --pattern tls-at-balancer",
+                "with passthrough, configure certificates on the nodes",
             );
         }
         Pattern::TlsAtBalancer if args.cert.is_none() || nginx != args.key.is_some() => {
@@ -200,7 +206,7 @@ fn check_flags(args: &FrontDoorArgs) -> Result<(), (String, &'static str)> {
         }
         Pattern::TlsAtBalancer if nginx && args.client_ca.is_some() => {
             return wrong(
-                "nginx cannot tell the node the name in a client's certificate: it sends the PROXY protocol in version 1 only",
+                "nginx cannot forward the name in a client certificate: it sends PROXY protocol version 1 only",
                 "use haproxy, or --pattern passthrough, where the node checks certificates itself",
             );
         }

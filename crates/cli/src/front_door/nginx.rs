@@ -26,7 +26,7 @@ pub fn text(door: &Door, upstream_file: Option<&str>) -> String {
     let ssl = if door.tls.is_some() { " ssl" } else { "" };
     let proxy = match door.pattern == Pattern::TlsAtBalancer || door.send_proxy {
         true => {
-            "        # Version 1, the only one that nginx sends: the address of the client, nothing of its certificate.\n        proxy_protocol on;\n"
+            "        # nginx sends only version 1, which carries the client's address but not its certificate.\n        proxy_protocol on;\n"
         }
         false => "",
     };
@@ -38,11 +38,11 @@ stream {{
         listen {listen}{ssl} so_keepalive=on;
 {tls}        proxy_pass quorate;
         proxy_socket_keepalive on;
-        # A node that does not take the connection: the next one is tried at once.
+        # If a node refuses the connection, try the next one immediately.
         proxy_connect_timeout {connect_ms}ms;
         proxy_next_upstream on;
         proxy_next_upstream_tries {tries};
-        # One and a half Keep Alive, and some.
+        # 1.5 times Keep Alive, plus a margin.
         proxy_timeout {idle_s}s;
 {proxy}    }}
 }}
@@ -57,7 +57,7 @@ stream {{
 /// The `upstream` block with these nodes.
 pub fn upstream(door: &Door, nodes: &[&Backend]) -> String {
     let mut text = String::from(
-        "upstream quorate {\n    # Shared by the workers: what one has found out, all know.\n    zone quorate 128k;\n    least_conn;\n",
+        "upstream quorate {\n    # Share node state between workers.\n    zone quorate 128k;\n    least_conn;\n",
     );
     for node in nodes {
         let rest_s = seconds_up(door.check_interval);

@@ -94,7 +94,7 @@ pub async fn run(door: &Door, watch: &Watch) -> Outcome {
             Err(error) => {
                 let failure = format!("{error:#}");
                 if failure != failure_before {
-                    eprintln!("warning: {failure}; tried again until it succeeds");
+                    eprintln!("warning: {failure}; retrying");
                     failure_before = failure;
                 }
             }
@@ -154,7 +154,7 @@ async fn reload(command: &[String]) -> anyhow::Result<()> {
     child.args(arguments).stdin(Stdio::null()).kill_on_drop(true);
     let ended = timeout(FRONT_DOOR_RELOAD_WAIT_MAX, child.output()).await;
     let output =
-        ended.with_context(|| format!("{shown} does not end"))?.with_context(|| format!("run {shown}"))?;
+        ended.with_context(|| format!("{shown} timed out"))?.with_context(|| format!("run {shown}"))?;
     let said = String::from_utf8_lossy(&output.stderr);
     anyhow::ensure!(output.status.success(), "{shown} ended with {}: {}", output.status, said.trim());
     Ok(())

@@ -30,19 +30,25 @@ use view::{Order, Shown};
 /// Flags of `quorate top`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Keys: q ends, v shows queues, publishers or retained topics, s sorts the queues by messages, bytes or age, p (or space) pauses, r looks again at once.
-A column with - is not told by this version of the nodes.")]
+Keys:
+  q         quit
+  v         switch between queues, publishers and retained topics
+  s         sort the queues by messages, bytes or age
+  p, space  pause
+  r         refresh
+
+A column shows - if the node's version does not report it.")]
 pub struct TopArgs {
-    /// Admin address of any node; when it does not answer any more, the others are asked
+    /// Admin address of any node; fails over to the others
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:9883")]
     admin: String,
-    /// Seconds between two looks
+    /// Seconds between refreshes
     #[arg(long, value_name = "SECONDS", default_value = "2", value_parser = seconds)]
     interval: Duration,
-    /// Print one frame and end; needs no terminal
+    /// Print one frame and exit; needs no terminal
     #[arg(long)]
     once: bool,
-    /// Form of the frame; JSON needs --once
+    /// Output format (JSON needs --once)
     #[arg(long, value_enum, default_value_t)]
     output: Output,
 }
@@ -57,16 +63,16 @@ pub async fn run(args: TopArgs) -> Outcome {
         })?);
     }
     if args.output == Output::Json {
-        return Err(Failure::usage("a live view is no JSON")
+        return Err(Failure::usage("the live view has no JSON output")
             .hint("add --once, or use `quorate status --watch --output json`"));
     }
     // Before the terminal is taken: a wrong address is an error like any other.
     let first = frame::take(&args.admin, &Frame::default()).await?;
     let ends = Ends::listen()?;
-    let screen = Screen::take().context("take the terminal")?;
+    let screen = Screen::take().context("set up the terminal")?;
     let Some(_screen) = screen else {
         return Err(
-            Failure::usage("standard input and output are no terminal").hint("add --once for one frame")
+            Failure::usage("standard input or output is not a terminal").hint("add --once for one frame")
         );
     };
     Live::new(args, first).run(ends).await
@@ -190,7 +196,7 @@ impl Live {
                     Err(failure) => failed = failed.or(Some((admin, Err(failure)))),
                 }
             }
-            failed.unwrap_or_else(|| (String::new(), Err(Failure::usage("there is nobody to ask"))))
+            failed.unwrap_or_else(|| (String::new(), Err(Failure::usage("there is no node to query"))))
         })
     }
 
@@ -231,7 +237,7 @@ impl Live {
 
 /// Keys as they are pressed. The thread waits for standard input, and ends with the program at the latest.
 fn keys() -> mpsc::Receiver<u8> {
-    // When it is full the thread waits, and with it whoever types.
+    // When it is full the thread waits and input stays in the terminal.
     let (sender, keys) = mpsc::channel(KEYS_WAITING_MAX);
     std::thread::spawn(move || {
         for key in io::stdin().lock().bytes().map_while(Result::ok) {

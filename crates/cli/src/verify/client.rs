@@ -78,7 +78,7 @@ impl SessionClient {
         }
     }
 
-    /// Connects, trying broker after broker. `None` when the run has come to cleaning meanwhile.
+    /// Connects, trying broker after broker. `None` if the run reaches its cleanup first.
     pub async fn connect(&mut self) -> Option<(Connection, ConnAck)> {
         // One that was of use is replaced at once, because gaps are measured. One that ended as soon as it was there, for a
         // refused subscription say, counts as a failed try.

@@ -25,7 +25,7 @@ impl Mix {
         if text == "mixed" {
             return Ok(Mix::Mixed);
         }
-        mqtt_flags::qos(text).map(Mix::All).map_err(|_| "QoS is 0, 1, 2 or mixed".to_owned())
+        mqtt_flags::qos(text).map(Mix::All).map_err(|_| "QoS must be 0, 1, 2 or mixed".to_owned())
     }
 
     /// QoS of the client at this place among the publishers, or among the subscribers.

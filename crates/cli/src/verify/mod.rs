@@ -1,7 +1,7 @@
 //! `quorate verify`: does this cluster keep its promises while things happen to it?
 //!
 //! Owns: the phases of a run, the clients of it, what is printed. The judgement is the oracle's.
-//! Does not: cause faults; whoever runs it kills nodes meanwhile.
+//! Does not: cause faults; the user injects them during the run.
 //! Invariants: all subscriptions are acknowledged before the first publish; every session is removed at the end.
 //! Limits: drain and clean-up have deadlines, so that a run always ends.
 //! Spec: D1, D2, D3, D4, D5, D6, D11, D12, D14 and D15 of the contract.
@@ -68,7 +68,7 @@ pub async fn run(args: VerifyArgs) -> Outcome {
     let receive_max = if args.protocol_version == ProtocolVersion::V5 { args.window } else { u16::MAX };
     if args.qos == Mix::Mixed && publishers.min(subscribers) < 2 {
         return Err(Failure::usage("--qos mixed needs two publishers and two subscribers, one of each QoS")
-            .hint("raise --publishers and --subscribers to 2 at least"));
+            .hint("raise --publishers and --subscribers to at least 2"));
     }
     let levels = |count: usize| (0..count).map(|at| args.qos.at(at));
     let mut oracle = Oracle::new(levels(publishers), levels(subscribers), receive_max);
@@ -190,7 +190,7 @@ fn conclude(run: &Run, interrupted: bool) -> Outcome {
         (false, _) => Err(Failure::silent(Exit::Failed)),
         (true, true) => Err(Failure::from(anyhow!("no message was acknowledged: the run proves nothing"))
             .hint(
-                "see `quorate status`: has every group a leader? A longer --duration leaves time to recover",
+                "check in `quorate status` that every group has a leader; a longer --duration allows time to recover",
             )),
         (true, false) if interrupted => Err(Failure::silent(Exit::Interrupted)),
         (true, false) => Ok(()),

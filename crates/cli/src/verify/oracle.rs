@@ -184,7 +184,9 @@ impl Oracle {
     pub fn will_seen(&mut self, client: usize, connection: u64, dup: bool) {
         if !self.wills.seen(client, connection, dup) {
             self.other_phantoms += 1;
-            self.example(format!("a will came of connection #{connection} of w{client}, which never was"));
+            self.example(format!(
+                "received a will from connection #{connection} of w{client}, which never existed"
+            ));
         }
     }
 
@@ -510,7 +512,7 @@ struct Duplicates {
     exactly_once: u64,
 }
 
-/// Counts while the run goes on.
+/// Counts during the run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Progress {
     /// Messages published.
@@ -599,21 +601,21 @@ impl Report {
         [
             (self.lost_acknowledged, "acknowledged messages were not delivered (D1)"),
             (self.duplicates_unexplained, "messages were delivered again without a reason (D5)"),
-            (self.duplicates_exactly_once, "messages of QoS 2 were delivered again (D3, D6)"),
+            (self.duplicates_exactly_once, "QoS 2 messages were delivered again (D3, D6)"),
             (self.shared_lost, "acknowledged messages were delivered to no member of the share group (D14)"),
             (
                 self.shared_unexplained,
                 "messages were delivered to the share group again without a reason (D14)",
             ),
-            (self.shared_exactly_once, "messages of QoS 2 were delivered to the share group again (D3, D6)"),
+            (self.shared_exactly_once, "QoS 2 messages were delivered to the share group again (D3, D6)"),
             (self.wills_missing, "wills were not published although their connections were cut (D12)"),
             (self.wills_repeated, "wills were published again (D12)"),
             (self.wills_unexpected, "wills were published although their connections were not cut (D12)"),
             (self.out_of_order, "messages were first delivered out of order (D15)"),
-            (self.wrong_qos, "messages were delivered with a wrong QoS"),
+            (self.wrong_qos, "messages were delivered with the wrong QoS"),
             (self.phantoms, "messages were delivered that nobody published (D2)"),
-            (self.corrupt, "payloads were changed on the way (D2)"),
-            (self.protocol_errors, "packets were against the MQTT specification"),
+            (self.corrupt, "payloads were corrupted in transit (D2)"),
+            (self.protocol_errors, "packets violated the MQTT specification"),
             (self.sessions_lost, "sessions were lost (D11)"),
             (self.sessions_unexpected, "sessions were present that cannot exist (D11)"),
         ]

@@ -69,7 +69,7 @@ impl ShareGroup {
         }
     }
 
-    /// The record of a member's connections, to be counted by whoever connects it.
+    /// The record of a member's connections, which the caller updates.
     pub(super) fn connecting(&mut self, member: usize) -> Option<&mut Link> {
         let member = self.members.get_mut(member)?;
         member.deliveries.push(0);

@@ -194,7 +194,7 @@ fn copy_of_a_resent_message_is_allowed_at_qos_1_and_flagged_at_qos_2() {
     };
     let report = check(history, &[]);
     assert_eq!((report.duplicates_resent, report.reconnects), (1, 1));
-    check_qos(QoS::ExactlyOnce, history, &["1 messages of QoS 2 were delivered again"]);
+    check_qos(QoS::ExactlyOnce, history, &["1 QoS 2 messages were delivered again"]);
     let thrice = |oracle: &mut Oracle| {
         history(oracle);
         deliver(oracle, 0, false);
@@ -250,7 +250,7 @@ fn corrupt_payload_and_protocol_error_are_flagged() {
             oracle.corrupt(SUBSCRIBER);
             oracle.protocol_error(SUBSCRIBER, "PUBLISH before CONNACK");
         },
-        &["1 payloads were changed", "1 packets were against"],
+        &["1 payloads were corrupted", "1 packets violated"],
     );
 }
 
@@ -314,7 +314,7 @@ fn mixed_pairs_are_judged_by_the_lower_qos() {
         ((0, 0), None, None),
         ((0, 1), None, None),
         ((1, 0), None, Some("1 messages were delivered again")),
-        ((1, 1), Some("1 messages of QoS 2 were"), Some("1 messages of QoS 2 were")),
+        ((1, 1), Some("1 QoS 2 messages were"), Some("1 QoS 2 messages were")),
     ] {
         for (dup, broken) in [(true, copy_with_dup), (false, plain_copy)] {
             let mut oracle = mixed();
@@ -350,7 +350,7 @@ fn delivery_with_another_qos_than_the_lower_one_is_flagged() {
         let delivery = Delivery { publisher: 1, sequence, dup: false, qos: wrong, sent_at: at(0) };
         oracle.delivered(1, delivery, at(1));
         let report = oracle.report();
-        assert_eq!(report.broken, ["1 messages were delivered with a wrong QoS"]);
+        assert_eq!(report.broken, ["1 messages were delivered with the wrong QoS"]);
         assert_eq!(report.examples, [format!("s1 got p1 #1 with QoS {}, not 2", wrong as u8)]);
     }
     // What the broker granted counts, not what was asked for.

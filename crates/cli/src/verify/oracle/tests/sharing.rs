@@ -41,7 +41,7 @@ fn check_group(
 }
 
 const AGAIN: &str = "1 messages were delivered to the share group again";
-const AGAIN_AT_QOS_2: &str = "1 messages of QoS 2 were delivered to the share group again";
+const AGAIN_AT_QOS_2: &str = "1 QoS 2 messages were delivered to the share group again";
 
 #[test]
 fn message_for_one_member_is_enough() {
@@ -148,7 +148,7 @@ fn phantom_wrong_qos_and_lost_session_of_a_member_are_flagged() {
         oracle.connected(ClientIndex::Sharer(1), Expected::Present, false);
     };
     let broken = [
-        "1 messages were delivered with a wrong QoS",
+        "1 messages were delivered with the wrong QoS",
         "1 messages were delivered that nobody published",
         "1 sessions were lost",
     ];
