@@ -22,16 +22,16 @@ mod membership;
 pub mod metrics_text;
 pub mod operate;
 pub mod queues;
+pub mod reload;
 pub mod retained;
 pub mod route;
-pub mod session_findings;
 pub mod sessions;
 pub mod shares;
+pub mod starting;
 pub mod subscriptions;
 pub mod token;
 pub mod trace;
 pub mod usage;
-pub mod waiting;
 pub mod why;
 
 use std::sync::Arc;
@@ -52,17 +52,17 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use utoipa::OpenApi;
 
-use crate::edge::Edge;
+use crate::admin::backup::Backups;
+use crate::admin::error::{ApiError, no_such_method, no_such_path};
+use crate::admin::guard::Guard;
+use crate::admin::reload::Reloader;
+use crate::inbox::question::{Question, ask_edge};
 use crate::limits::{
     ACCEPT_PAUSE, ADMIN_BODY_BYTES_MAX, ADMIN_CONNECTION_TIMEOUT, ADMIN_CONNECTIONS_MAX, ADMIN_HEAD_TIMEOUT,
 };
-use crate::logging::LogLevel;
-use crate::metrics::process::ProcessFigures;
-use crate::question::{Question, ask_edge};
-use crate::reload::Reloader;
-use backup::Backups;
-use error::{ApiError, no_such_method, no_such_path};
-use guard::Guard;
+use crate::process::logging::LogLevel;
+use crate::status::metrics::process::ProcessFigures;
+use crate::worker::router::Edge;
 
 /// What the routes need.
 #[derive(Clone)]

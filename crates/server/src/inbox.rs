@@ -6,6 +6,10 @@
 //! read while as many as are given there are queued; reports of our own threads are bounded by the work they were given; questions of
 //! the admin listener are refused beyond `ADMIN_QUESTIONS_MAX`.
 
+pub mod heartbeat;
+pub mod operations;
+pub mod question;
+
 use std::time::Instant;
 
 use parking_lot::{Condvar, Mutex};
@@ -237,8 +241,9 @@ fn has_work<Q>(batch: &Batch<Q>, clients: bool) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use std::time::Duration;
+
+    use super::*;
 
     fn soon() -> Instant {
         Instant::now() + Duration::from_millis(1)

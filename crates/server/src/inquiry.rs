@@ -7,6 +7,7 @@
 //! ADMIN_PEER_TIMEOUT; INQUIRIES_AT_ONCE_MAX are answered at once.
 
 pub mod local;
+pub mod session_findings;
 pub mod usage;
 pub mod walk;
 
@@ -28,9 +29,9 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::edge::Edge;
-use crate::endings::EndSeen;
 use crate::limits::{ADMIN_PEER_TIMEOUT, INQUIRIES_AT_ONCE_MAX, INQUIRIES_WAITING_MAX, WALKS_AT_ONCE_MAX};
+use crate::status::disconnects::EndSeen;
+use crate::worker::router::Edge;
 
 /// What is asked of a node.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use quorate_config::limits::HANDSHAKES_MAX;
+
 /// Bytes of one frame between nodes. The largest packet of a client fits, with what the node adds to it; a longer one comes from no
 /// peer of ours.
 pub const FRAME_BYTES_MAX: usize = 272 * 1024 * 1024;
@@ -99,10 +101,6 @@ pub const PRESSED_READ_BYTES: usize = 4 * 1024;
 /// would fill the memory, and none of it could go on.
 pub const LARGE_PACKET_BYTES: usize = CLIENT_READ_BYTES;
 
-/// Connections of the whole node that have not sent their whole CONNECT. When full, a new one is closed: whoever has not
-/// said who it is may not take more than 64 MiB together, with as much again in TLS as the client has sent.
-pub const HANDSHAKES_MAX: usize = 2048;
-
 /// The same for one address on one listener, unless it is configured.
 pub const ADDRESS_HANDSHAKES_MAX: usize = 256;
 
@@ -148,12 +146,6 @@ pub const ADDRESSES_SWEEP_EVERY: Duration = Duration::from_secs(1);
 
 /// Bytes of a PROXY header, far above what addresses and a certificate's name take.
 pub const PROXY_HEADER_BYTES_MAX: usize = 4096;
-
-/// Networks that a listener trusts to speak the PROXY protocol; each connection is compared with all.
-pub const PROXY_NETWORKS_MAX: usize = 256;
-
-/// Bytes of the path of a Unix socket: the operating system has no room for more.
-pub const UNIX_PATH_BYTES_MAX: usize = 107;
 
 /// Bytes of a file with certificates or a key.
 pub const TLS_FILE_BYTES_MAX: u64 = 1024 * 1024;
@@ -246,12 +238,6 @@ pub const ADMIN_ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Questions of admin requests that wait for the worker. When full, the request gets 503.
 pub const ADMIN_QUESTIONS_MAX: usize = 64;
-
-/// Names under which the admin listener may be asked; each request is compared with all.
-pub const ADMIN_HOST_NAMES_MAX: usize = 64;
-
-/// Bytes of a host name, as DNS has it.
-pub const HOST_NAME_BYTES_MAX: usize = 253;
 
 /// Bytes of the file with the tokens of the admin listener.
 pub const ADMIN_TOKEN_FILE_BYTES_MAX: u64 = 4096;
@@ -441,9 +427,6 @@ pub const TRACED_PAYLOAD_BYTES_MAX: usize = 4096;
 /// How long a clean stop may take: clients are told, leadership moves away, the log is synced.
 pub const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Bytes of the address that a listener advertises: a name of DNS with a port.
-pub const ADVERTISE_BYTES_MAX: usize = 260;
-
 /// Other servers named to a client that has to go.
 pub const REFERENCES_MAX: usize = 8;
 
@@ -467,9 +450,6 @@ pub const DISK_FREE_BYTES_MIN: u64 = 128 * 1024 * 1024;
 /// Free bytes from which on a node that had too few is ready again: one more segment, so that readiness does not come and go
 /// with each segment that the log frees.
 pub const DISK_FREE_BYTES_ENOUGH: u64 = 192 * 1024 * 1024;
-
-/// Longest grace for client connections of a node that is taken out of service or stops.
-pub const GRACE_MAX: Duration = Duration::from_secs(3600);
 
 /// How long parts of a backup are kept that nobody has begun to read: whoever wanted them has died.
 pub const CUT_CLAIM_WAIT: Duration = Duration::from_secs(60);
@@ -507,20 +487,8 @@ pub const TRANSFER_LOOK_EVERY: Duration = Duration::from_millis(50);
 /// How long a stopping node waits for its leadership to move away.
 pub const STOP_TRANSFER_TIMEOUT: Duration = Duration::from_millis(1500);
 
-/// Bytes of the configuration file.
-pub const CONFIG_BYTES_MAX: u64 = 1024 * 1024;
-
-/// Nodes in a bootstrap list.
-pub const BOOTSTRAP_NODES_MAX: usize = 9;
-
-/// Partitions of a cluster. Each costs a Raft group on its replicas.
-pub const PARTITIONS_MAX: u64 = 1024;
-
 /// Peers whose figures are kept for `$SYS`. More than a cluster has nodes; those that come later are not shown.
 pub const HEARD_NODES_MAX: usize = 256;
-
-/// Shortest interval at which `$SYS` is published: each costs a question to the worker and a frame to each peer.
-pub const SYS_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 /// Pause after `$SYS` was published first; doubles up to its interval. What a starting node says of itself is soon
 /// outdated, and it does not know the others yet.
@@ -554,9 +522,6 @@ pub const FULL_DISK_PAUSE: Duration = Duration::from_millis(200);
 /// Most free bytes beyond `storage.disk_soft_bytes` that a node waits for until it takes messages in again, when a quarter of that
 /// would be more: a segment of the usual size, so that it does not come and go with each of them.
 pub const DISK_SOFT_MARGIN_BYTES_MAX: u64 = 64 * 1024 * 1024;
-
-/// Least memory that may be configured: below, the node has hardly room for itself.
-pub const MEMORY_BYTES_MIN: u64 = 128 * 1024 * 1024;
 
 /// How often the memory of the process is looked at: reading one small file. What comes meanwhile must fit into what is left
 /// from `MEMORY_FULL_PERCENT` on.

@@ -2,19 +2,12 @@
 //!
 //! Owns: listeners, what is spoken before MQTT, links between nodes and their frames. Does not: know MQTT packets or consensus.
 
-pub mod arrival;
 pub mod certificate_remedy;
 pub mod frame;
-pub mod gate;
 pub mod hello;
-pub mod identity;
-pub mod linger;
-mod listen_socket;
-pub mod listener;
 pub mod listener_tls;
 pub mod peer;
 pub mod peer_addresses;
-pub mod peer_certificates;
 pub mod proxy_header;
 pub mod socket;
 pub mod tls;

@@ -4,22 +4,27 @@
 //! Limits: a clean stop takes at most the grace, `DEPARTURE_MAX` and `STOP_TIMEOUT`; then the process ends anyway: nothing
 //! acknowledged is at risk.
 
+pub mod config_check;
+pub mod daemon;
+mod recovery;
+mod systemd;
+
 use std::io::Read;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_config::{Config, ConfigError};
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
 use crate::admin::health;
-use crate::config::{self, Config, ConfigError};
-use crate::daemon::{Daemon, Source, StartError};
-use crate::exit::ExitCode;
 use crate::limits::{DEPARTURE_MAX, STOP_TIMEOUT};
-use crate::logging::LogLevel;
-use crate::notify::ServiceManager;
+use crate::process::exit::ExitCode;
+use crate::process::logging::LogLevel;
+use crate::serve::daemon::{Daemon, Source, StartError};
+use crate::serve::systemd::ServiceManager;
 
 /// Threads for sockets.
 const NET_THREADS: usize = 2;
@@ -66,7 +71,7 @@ fn list(errors: &[ConfigError]) -> String {
 /// a task.
 pub fn serve(options: ServeOptions) -> Result<(), ServeError> {
     let config = match &options.config {
-        Some(path) => config::load(path).map_err(ServeError::Config)?,
+        Some(path) => quorate_config::load(path).map_err(ServeError::Config)?,
         None => Config::default(),
     };
     let log = Arc::new(LogLevel::start(&config.log));

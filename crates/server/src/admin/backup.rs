@@ -25,19 +25,19 @@ use quorate_state::{BackupId, GroupId, NodeId};
 use quorate_storage::snapshot::{Chunk, Content};
 use tokio::sync::mpsc;
 
-use super::error::ApiError;
-use super::{AdminState, ConnectionDeadline};
-use crate::backup::format::{BackupEnd, BackupHead, Frame, preamble};
-use crate::backup::last;
-use crate::boot::random;
-use crate::cuts::{self, Claim, PartReader};
-use crate::events::{NodeEvent, unix_ms};
-use crate::founding::Settings;
+use crate::admin::error::ApiError;
+use crate::admin::{AdminState, ConnectionDeadline};
+use crate::disk::backup::format::{BackupEnd, BackupHead, Frame, preamble};
+use crate::disk::backup::last;
+use crate::disk::backup::views::{self, Claim, PartReader};
+use crate::disk::data_dir::random;
+use crate::disk::founding::Settings;
+use crate::inbox::operations::OperationError;
+use crate::inbox::question::{Question, look};
 use crate::limits::{BACKUP_HOLD_MS, BACKUP_PIECE_MAX, BACKUP_STALL_MAX, BACKUP_TRIES};
 use crate::net::hello::LinkKind;
 use crate::net::peer::PeerConnection;
-use crate::operations::OperationError;
-use crate::question::{Question, look};
+use crate::status::events::{NodeEvent, unix_ms};
 
 /// Pieces of the stream made ahead of whoever takes them.
 const PIECES_AHEAD: usize = 4;
@@ -280,9 +280,9 @@ impl Writing {
                 place.insert(opened.map_err(|error| error.to_string())?)
             }
         };
-        cuts::request(connection, self.backup, group).await.map_err(|error| error.to_string())?;
+        views::request(connection, self.backup, group).await.map_err(|error| error.to_string())?;
         loop {
-            let chunk = cuts::next_chunk(connection).await.map_err(|error| error.to_string())?;
+            let chunk = views::next_chunk(connection).await.map_err(|error| error.to_string())?;
             if self.output.chunk(chunk).await? {
                 return Ok(());
             }

@@ -11,10 +11,10 @@ use quorate_api::{
 use quorate_state::{CONTROL, NodeId};
 use serde::Deserialize;
 
-use super::error::{ApiError, ApiQuery};
-use super::{AdminState, diagnosis, duty, health, why};
-use crate::metrics::listeners::PEER;
-use crate::question::Question;
+use crate::admin::error::{ApiError, ApiQuery};
+use crate::admin::{AdminState, diagnosis, duty, health, why};
+use crate::inbox::question::Question;
+use crate::status::metrics::listeners::PEER;
 
 /// What may be asked for besides.
 #[derive(Debug, Default, Deserialize, utoipa::IntoParams)]

@@ -129,10 +129,11 @@ fn entity_tag(body: &[u8]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::limits::DASHBOARD_BYTES_MAX;
     use std::collections::BTreeSet;
     use std::path::Path;
+
+    use super::*;
+    use crate::limits::DASHBOARD_BYTES_MAX;
 
     fn text(file: &File) -> &str {
         std::str::from_utf8(file.body).unwrap()

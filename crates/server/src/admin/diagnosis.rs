@@ -14,7 +14,7 @@ use quorate_state::control::NodeStatus as Membership;
 use quorate_state::{CONTROL, GroupId, NodeId};
 
 use crate::limits::{DISK_SLOW, REPLICA_BEHIND_ENTRIES};
-use crate::room::Shortage;
+use crate::status::headroom::Shortage;
 
 /// The finding when there is no other.
 pub const NOTHING_WRONG: &str = "nothing_wrong";

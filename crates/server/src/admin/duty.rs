@@ -13,17 +13,18 @@ use quorate_api::duty::{
     Blocker, DrainAnswer, DrainPlan, DrainRequest, DrainState, Duty as ApiDuty, Handover, LeftGroup,
     LevelState, NodeLevel, TransferAnswer, TransferRequest,
 };
+use quorate_config::limits::GRACE_MAX;
 use quorate_node::node::{GroupStatus, NodeDuty, NodeStatus, Operation};
 use quorate_state::NodeId;
 use quorate_state::command::{Duty, NodeRecord};
 use quorate_state::control::NodeStatus as Membership;
 use tokio::time::Instant;
 
-use super::AdminState;
-use super::error::{ApiError, ApiJson, ApiPath};
-use crate::limits::{GRACE_MAX, TRANSFER_LOOK_EVERY, TRANSFER_TIMEOUT};
-use crate::operations::OperationError;
-use crate::question::Question;
+use crate::admin::AdminState;
+use crate::admin::error::{ApiError, ApiJson, ApiPath};
+use crate::inbox::operations::OperationError;
+use crate::inbox::question::Question;
+use crate::limits::{TRANSFER_LOOK_EVERY, TRANSFER_TIMEOUT};
 
 /// Whether a node is taken out of service, and what rests on it still.
 #[utoipa::path(get, path = "/v1/nodes/{name}/drain", params(("name" = String, Path, description = "Node name")), responses(

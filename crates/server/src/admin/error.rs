@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Response};
 use quorate_api::{ErrorBody, ErrorDetail};
 use serde::de::DeserializeOwned;
 
-use super::NoAnswer;
+use crate::admin::NoAnswer;
 
 /// Why a request failed. `return Err(ApiError::not_found("session_not_found", "...", "..."))` is all that a route does.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -8,10 +8,10 @@ use axum::response::Json;
 use quorate_api::{ErrorBody, Event, EventPage};
 use serde::Deserialize;
 
-use super::AdminState;
-use super::error::{ApiError, ApiQuery};
-use crate::events::Noted;
+use crate::admin::AdminState;
+use crate::admin::error::{ApiError, ApiQuery};
 use crate::limits::ADMIN_EVENTS_MAX;
+use crate::status::events::Noted;
 
 /// Which page.
 #[derive(Debug, Default, Deserialize, utoipa::IntoParams)]

@@ -8,11 +8,11 @@ use quorate_api::{ErrorBody, FigurePage, Figures, NodeFigures};
 use quorate_node::node::NodeStatus;
 use quorate_state::partition::Counts;
 
-use super::AdminState;
-use super::diagnosis::name_of;
-use super::error::ApiError;
-use crate::events::unix_ms;
-use crate::question::Question;
+use crate::admin::AdminState;
+use crate::admin::diagnosis::name_of;
+use crate::admin::error::ApiError;
+use crate::inbox::question::Question;
+use crate::status::events::unix_ms;
 
 /// Rates, latencies and what is stored, by node and of all nodes that were heard of lately.
 #[utoipa::path(get, path = "/v1/figures", responses(

@@ -15,13 +15,13 @@ use quorate_state::{GroupId, NodeId};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::error::ApiError;
-use super::{AdminState, NoAnswer};
-use crate::edge::Edge;
+use crate::admin::error::ApiError;
+use crate::admin::{AdminState, NoAnswer};
+use crate::inbox::question::look;
 use crate::inquiry::local::{Names, names};
 use crate::inquiry::{Answer, Inquiry, Rows, SessionHolder, ask};
 use crate::limits::{ADMIN_LEADER_PAUSE, ADMIN_PEER_TIMEOUT};
-use crate::question::look;
+use crate::worker::router::Edge;
 
 /// Where groups and nodes are, as far as this node knows.
 pub struct Places {

@@ -15,10 +15,10 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use parking_lot::RwLock;
+use quorate_config::AdminSettings;
 
-use super::error::ApiError;
-use super::token::{TokenError, Tokens};
-use crate::config::AdminSettings;
+use crate::admin::error::ApiError;
+use crate::admin::token::{TokenError, Tokens};
 
 /// The checks, as the configuration wants them now.
 pub struct Guard(RwLock<Arc<Rules>>);

@@ -11,14 +11,14 @@ use axum::response::{IntoResponse, Json, Response};
 use quorate_api::{Clause, ErrorBody, Readiness};
 use serde::Deserialize;
 
-use super::AdminState;
-use super::error::{ApiError, ApiPath, ApiQuery};
-use crate::door;
-use crate::edge::Edge;
+use crate::admin::AdminState;
+use crate::admin::error::{ApiError, ApiPath, ApiQuery};
+use crate::inbox::question::Question;
 use crate::limits::DISK_STALLED;
-use crate::metrics::Metrics;
-use crate::question::Question;
-use crate::room::Room;
+use crate::status::headroom::Room;
+use crate::status::metrics::Metrics;
+use crate::watch::admission;
+use crate::worker::router::Edge;
 
 /// A worker that began no turn for this long is stuck, unless it waits for the disk.
 const STUCK: Duration = Duration::from_secs(10);
@@ -82,7 +82,7 @@ pub async fn readyz_listener(
     };
     let mut all = vec![match listener.is_listening() {
         true => Clause::met("listening"),
-        false => match door::shut(&state.edge) {
+        false => match admission::shut(&state.edge) {
             Some(shut) => Clause::failed("listening", format!("the listener is shut: {shut}")),
             None => Clause::failed("listening", "the listener is not open"),
         },
@@ -129,7 +129,7 @@ pub fn judge(edge: &Edge, answered: Option<Vec<quorate_node::node::Clause>>) -> 
         None => Clause::met("memory"),
         Some(reason) => Clause::failed("memory", reason),
     });
-    let shut = door::shut(edge);
+    let shut = admission::shut(edge);
     let trouble: Vec<String> = edge.listeners.iter().filter_map(|listener| listener.trouble(shut)).collect();
     clauses.push(match trouble.is_empty() {
         true => Clause::met("listeners"),

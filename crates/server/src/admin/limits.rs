@@ -13,10 +13,9 @@ use quorate_api::limits::SessionLimits as ApiLimits;
 use quorate_node::node::Operation;
 use quorate_state::SessionLimits;
 
-use super::AdminState;
-use super::error::{ApiError, ApiJson};
-use crate::config;
-use crate::founding::{Settings, overflow_name};
+use crate::admin::AdminState;
+use crate::admin::error::{ApiError, ApiJson};
+use crate::disk::founding::{Settings, overflow_name};
 
 /// Keys of `[limits]` in the configuration that are to change, with values as they are written there.
 type Changes = BTreeMap<String, serde_json::Value>;
@@ -110,7 +109,7 @@ fn changed(limits: SessionLimits, changes: &Changes) -> Result<SessionLimits, Ap
     }
     let lines = keys.iter().map(|(key, value)| format!("{key} = {value}\n"));
     let text = format!("[limits]\n{}", lines.collect::<String>());
-    let config = config::parse(Path::new("limits"), &text).map_err(|errors| {
+    let config = quorate_config::parse(Path::new("limits"), &text).map_err(|errors| {
         let messages: Vec<&str> = errors.iter().map(|error| error.message.as_str()).collect();
         let hint = errors.first().map(|error| error.hint.clone()).unwrap_or_default();
         ApiError::bad_request("wrong_limit", messages.join("; "), hint)
@@ -120,11 +119,11 @@ fn changed(limits: SessionLimits, changes: &Changes) -> Result<SessionLimits, Ap
 
 #[cfg(test)]
 mod tests {
+    use quorate_config::Config;
     use quorate_state::Overflow;
     use serde_json::json;
 
     use super::*;
-    use crate::config::Config;
 
     fn ask(changes: serde_json::Value) -> Result<SessionLimits, ApiError> {
         changed(Settings::of(&Config::default()).session_limits(), &serde_json::from_value(changes).unwrap())

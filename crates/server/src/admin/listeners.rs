@@ -6,7 +6,7 @@ use axum::extract::State;
 use axum::response::Json;
 use quorate_api::listeners::{ListenerAddress, ListenerList};
 
-use super::AdminState;
+use crate::admin::AdminState;
 
 /// The listeners for clients, with the ports that the system chose.
 #[utoipa::path(get, path = "/v1/listeners", responses(

@@ -16,9 +16,9 @@ use quorate_state::NodeId;
 use quorate_state::command::Removal as Wanted;
 use quorate_state::control::{MemberState, Move, NodeStatus as Status};
 
-use super::AdminState;
-use super::duty::{known, name_of};
-use super::error::{ApiError, ApiJson, ApiPath};
+use crate::admin::AdminState;
+use crate::admin::duty::{known, name_of};
+use crate::admin::error::{ApiError, ApiJson, ApiPath};
 
 /// Members, their replicas, and what is on the way.
 #[utoipa::path(get, path = "/v1/cluster/membership", responses(

@@ -12,10 +12,10 @@ use quorate_node::node::{GroupStatus, NodeStatus};
 use quorate_state::control::NodeStatus as Membership;
 use quorate_state::partition::Counts;
 
-use super::{AdminState, health};
-use crate::metrics::Text;
-use crate::metrics::catalog::{self, Metric};
-use crate::question::Question;
+use crate::admin::{AdminState, health};
+use crate::inbox::question::Question;
+use crate::status::metrics::Text;
+use crate::status::metrics::catalog::{self, Metric};
 
 /// Counters and figures in the text format of Prometheus.
 #[utoipa::path(get, path = "/metrics", responses((status = 200, description = "Prometheus text", body = String)))]

@@ -9,13 +9,13 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Json, Response};
 use quorate_api::{ErrorBody, ErrorDetail, LogLevel, LogLevelChange, Reload};
+use quorate_config::log_filter::FILTER_HINT;
 
-use super::AdminState;
-use super::error::{ApiError, ApiJson};
-use crate::events::NodeEvent;
+use crate::admin::AdminState;
+use crate::admin::error::{ApiError, ApiJson};
 use crate::limits::{LOG_FILTER_BYTES_MAX, LOG_LEVEL_SECONDS_MAX};
-use crate::logging::LogLevelError;
-use crate::logging::filter::FILTER_HINT;
+use crate::process::logging::LogLevelError;
+use crate::status::events::NodeEvent;
 
 /// What is logged.
 #[utoipa::path(get, path = "/v1/log-level", responses(

@@ -10,9 +10,9 @@ use axum::extract::State;
 use quorate_api::{ErrorBody, LongestQueues, QueueLength, SlowConsumer, SlowConsumers};
 use serde::Deserialize;
 
-use super::AdminState;
-use super::error::{ApiError, ApiQuery};
-use super::gather::{Gathered, Places, ask_all, gather, named};
+use crate::admin::AdminState;
+use crate::admin::error::{ApiError, ApiQuery};
+use crate::admin::gather::{Gathered, Places, ask_all, gather, named};
 use crate::inquiry::{Answer, Inquiry};
 use crate::limits::ADMIN_TOP_MAX;
 

@@ -15,10 +15,10 @@ use quorate_node::routing::retained_partition;
 use quorate_state::GroupId;
 use serde::Deserialize;
 
-use super::AdminState;
-use super::error::{ApiError, ApiQuery};
-use super::gather::{Gathered, Places, ask_group, gather, merge, no_leader};
-use super::sessions::{operate, operate_all, page_rows};
+use crate::admin::AdminState;
+use crate::admin::error::{ApiError, ApiQuery};
+use crate::admin::gather::{Gathered, Places, ask_group, gather, merge, no_leader};
+use crate::admin::sessions::{operate, operate_all, page_rows};
 use crate::inquiry::{Answer, Inquiry, Rows};
 
 /// Which page, and which topics.

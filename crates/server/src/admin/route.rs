@@ -11,8 +11,8 @@ use quorate_node::routing::{RouteMatch, retained_partition};
 use quorate_node::system_topics::is_read_only;
 use serde::Deserialize;
 
-use super::AdminState;
-use super::error::{ApiError, ApiQuery};
+use crate::admin::AdminState;
+use crate::admin::error::{ApiError, ApiQuery};
 
 /// Which topic.
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
@@ -110,8 +110,9 @@ fn findings(explanation: &RouteExplanation, found: &RouteMatch, read_only: bool)
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use quorate_state::{GroupId, NodeId};
+
+    use super::*;
 
     fn check(
         change: impl FnOnce(&mut RouteMatch, &mut RouteExplanation),

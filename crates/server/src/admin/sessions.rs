@@ -22,18 +22,18 @@ use quorate_state::command::SessionExpiry;
 use quorate_state::{GroupId, InflightDetail, NO_SESSION, NodeId, SessionDetail, Timestamp};
 use serde::Deserialize;
 
-use super::error::{ApiError, ApiJson, ApiPath, ApiQuery};
-use super::gather::{Gathered, Places, ask_group, gather, holder, merge};
-use super::session_findings::{self, findings};
-use super::{AdminState, NoAnswer};
-use crate::edge::Edge;
-use crate::endings;
-use crate::founding::overflow_name;
+use crate::admin::error::{ApiError, ApiJson, ApiPath, ApiQuery};
+use crate::admin::gather::{Gathered, Places, ask_group, gather, holder, merge};
+use crate::admin::{AdminState, NoAnswer};
+use crate::disk::founding::overflow_name;
+use crate::inbox::operations::OperationError;
+use crate::inbox::question::{Question, ask_edge};
+use crate::inquiry::session_findings::{self, findings};
 use crate::inquiry::{Answer, Inquiry, Rows, SessionHolder, SessionsWanted, ask};
 use crate::limits::{ADMIN_PAGE_ROWS, ADMIN_PAGE_ROWS_MAX, ADMIN_SUBSCRIPTIONS_MAX};
-use crate::metrics::reason_name;
-use crate::operations::OperationError;
-use crate::question::{Question, ask_edge};
+use crate::status::disconnects;
+use crate::status::metrics::reason_name;
+use crate::worker::router::Edge;
 
 /// Which page, and which sessions.
 #[derive(Debug, Default, Deserialize, utoipa::IntoParams)]
@@ -219,7 +219,7 @@ pub async fn explain(
 
 /// Adds how connections of the client ended lately, on any node: whoever asks why it gets nothing wants to know.
 async fn with_ends(edge: &Edge, mut explanation: SessionExplanation) -> SessionExplanation {
-    let ends = endings::of_cluster(edge, &explanation.client_id).await;
+    let ends = disconnects::of_cluster(edge, &explanation.client_id).await;
     let ends: Vec<_> = ends.into_iter().map(|(node, end)| (edge.lookout.name(node), end)).collect();
     explanation.findings.extend(session_findings::of_ends(&ends));
     if let Some(owner) = explanation.session.as_ref().and_then(|session| session.owner.as_ref()) {
@@ -504,10 +504,11 @@ fn inflight(inflight: &InflightDetail, window: u16, receive_max: u16) -> Infligh
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use quorate_codec::Text;
     use quorate_state::command::NodeRecord;
     use quorate_state::{GroupId, Incarnation, LogIndex};
+
+    use super::*;
 
     fn status() -> NodeStatus {
         let record = |id: u64, admin: &'static str| NodeRecord {

@@ -12,9 +12,9 @@ use quorate_codec::{Text, TopicFilter};
 use quorate_state::{GroupId, ShareInfo, ShareMemberInfo};
 use serde::Deserialize;
 
-use super::AdminState;
-use super::error::{ApiError, ApiQuery};
-use crate::question::Question;
+use crate::admin::AdminState;
+use crate::admin::error::{ApiError, ApiQuery};
+use crate::inbox::question::Question;
 
 /// Which page is asked for.
 #[derive(Debug, Default, Deserialize, utoipa::IntoParams)]

@@ -15,11 +15,11 @@ use quorate_node::routing::home_partition;
 use quorate_state::NodeId;
 use serde::Deserialize;
 
-use super::AdminState;
-use super::error::{ApiError, ApiQuery};
-use super::gather::{Gathered, Places, ask_all, gather, merge};
-use super::retained::{parse_filter, parse_topic};
-use super::sessions::page_rows;
+use crate::admin::AdminState;
+use crate::admin::error::{ApiError, ApiQuery};
+use crate::admin::gather::{Gathered, Places, ask_all, gather, merge};
+use crate::admin::retained::{parse_filter, parse_topic};
+use crate::admin::sessions::page_rows;
 use crate::inquiry::{
     Answer, ConnectionFound, ConnectionWanted, Inquiry, Rows, SubscriptionFound, SubscriptionPlace,
     SubscriptionTerms, SubscriptionsWanted,

@@ -19,12 +19,12 @@ use serde::Deserialize;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::error::{ApiError, ApiJson, ApiQuery};
-use super::{AdminState, ConnectionDeadline};
-use crate::events::{NodeEvent, unix_ms};
+use crate::admin::error::{ApiError, ApiJson, ApiQuery};
+use crate::admin::{AdminState, ConnectionDeadline};
+use crate::inbox::question::Question;
 use crate::limits::{TRACE_EVENTS_MAX, TRACE_PAYLOAD_BYTES_MAX, TRACE_SECONDS_MAX, TRACES_MAX};
-use crate::question::Question;
-use crate::traces::{Subject, TraceHandle};
+use crate::status::events::{NodeEvent, unix_ms};
+use crate::status::packet_trace::{Subject, TraceHandle};
 
 /// Lines that are written at once.
 const LINES_AT_ONCE: usize = 64;
@@ -244,7 +244,7 @@ mod tests {
 
     #[tokio::test]
     async fn stream_ends_with_a_line_that_says_why() {
-        let traces: std::sync::Arc<crate::traces::Traces> = std::sync::Arc::default();
+        let traces: std::sync::Arc<crate::status::packet_trace::Traces> = std::sync::Arc::default();
         let reader = |left: u64, seconds: u64| Reader {
             handle: traces.begin(Subject::Client("c".to_owned()), 0).ok().unwrap(),
             ends_at: Instant::now() + Duration::from_secs(seconds),

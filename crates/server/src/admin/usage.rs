@@ -11,9 +11,9 @@ use quorate_api::ErrorBody;
 use quorate_api::usage::{Publisher, Publishers, RetainedUsage, TopicUsage};
 use serde::Deserialize;
 
-use super::AdminState;
-use super::error::{ApiError, ApiQuery};
-use super::gather::{Gathered, Places, ask_all, gather, named};
+use crate::admin::AdminState;
+use crate::admin::error::{ApiError, ApiQuery};
+use crate::admin::gather::{Gathered, Places, ask_all, gather, named};
 use crate::inquiry::{Answer, Inquiry};
 use crate::limits::ADMIN_TOP_MAX;
 

@@ -10,13 +10,12 @@ use quorate_api::{Clause, Diagnosis, ErrorBody, GroupExplanation, GroupKind, Gro
 use quorate_node::node::{GroupStatus, NodeStatus};
 use quorate_state::{CONTROL, GroupId, NodeId};
 
-use super::AdminState;
-use super::diagnosis::{self, Situation, name_of, silent_peers};
-use super::error::{ApiError, ApiPath};
-use super::health;
-use crate::door;
-use crate::metrics::listeners::PEER;
-use crate::question::{Question, look};
+use crate::admin::diagnosis::{self, Situation, name_of, silent_peers};
+use crate::admin::error::{ApiError, ApiPath};
+use crate::admin::{AdminState, health};
+use crate::inbox::question::{Question, look};
+use crate::status::metrics::listeners::PEER;
+use crate::watch::admission;
 
 /// What is wrong with this node, and what to do about it.
 #[utoipa::path(get, path = "/v1/why", responses((status = 200, description = "The findings", body = Why)))]
@@ -66,7 +65,7 @@ pub(super) fn situation<'a>(
         (after.saturating_sub(before), last.at.saturating_sub(first.at))
     });
     // What keeps all listeners shut has a finding of its own.
-    let takes_clients = door::shut(edge).is_none();
+    let takes_clients = admission::shut(edge).is_none();
     let closed = edge.listeners.iter().filter(|_| takes_clients).filter_map(|listener| {
         let unopened = || (!listener.is_listening()).then(|| "it does not listen".to_owned());
         let reason = listener.accepts().err().or_else(unopened)?;
@@ -78,7 +77,7 @@ pub(super) fn situation<'a>(
     for (peer, silent) in &mut silent {
         silent.tried = edge.links.as_ref().and_then(|links| links.addresses_of(*peer));
     }
-    let wall_s = crate::clock::wall_time().0 / 1000;
+    let wall_s = crate::process::clock::wall_time().0 / 1000;
     let certificate = edge.metrics.listeners.expiry_s(PEER).and_then(|expiry_s| i64::try_from(expiry_s).ok());
     Situation {
         status,

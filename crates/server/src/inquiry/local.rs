@@ -18,16 +18,16 @@ use quorate_state::command::SubscribeFilter;
 use quorate_state::{ConnId, GroupId, Incarnation, LogIndex, NodeId, Owner, SessionId};
 use tokio::time::{Instant, timeout_at};
 
-use super::{
+use crate::admin::{NoAnswer, sessions};
+use crate::base64;
+use crate::inbox::question::{Question, ask_edge, look};
+use crate::inquiry::{
     Answer, ConnectionFound, ConnectionWanted, Inquiry, Rows, SessionHolder, SessionsWanted,
     SubscriptionFound, SubscriptionPlace, SubscriptionTerms, SubscriptionsWanted, ask_peer, order_of, usage,
     walk,
 };
-use crate::admin::{NoAnswer, sessions};
-use crate::base64;
-use crate::edge::Edge;
 use crate::limits::{ADMIN_NAMES_BYTES_MAX, ADMIN_TOP_MAX, AGES_TIME};
-use crate::question::{Question, ask_edge, look};
+use crate::worker::router::Edge;
 
 /// Group and log index.
 type EntryPlace = (u32, u64);

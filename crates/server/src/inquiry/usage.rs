@@ -10,11 +10,11 @@ use quorate_api::usage::Publisher;
 use quorate_state::{ConnId, GroupId, TopicUsage};
 use tokio::time::Instant;
 
-use super::local::names;
 use crate::admin::NoAnswer;
-use crate::edge::Edge;
+use crate::inbox::question::look;
+use crate::inquiry::local::names;
 use crate::limits::{ADMIN_TOP_MAX, PUBLISHERS_SAMPLE, USAGE_TOLD_MAX, USAGE_TOPICS_MAX, WALK_TIME};
-use crate::question::look;
+use crate::worker::router::Edge;
 
 /// What each connection has sent so far.
 async fn published(edge: &Edge) -> BTreeMap<ConnId, [u64; 2]> {

@@ -10,9 +10,9 @@ use quorate_node::node::{BacklogOrder, BacklogRow, Node, Slice};
 use quorate_state::GroupId;
 
 use crate::admin::NoAnswer;
-use crate::edge::Edge;
+use crate::inbox::question::look;
 use crate::limits::{ADMIN_NAMES_BYTES_MAX, WALK_TIME};
-use crate::question::look;
+use crate::worker::router::Edge;
 
 /// Goes on until there are `max` rows, or no more, or their names (`bytes` of each row) are long enough, or time is up.
 pub async fn rows<T: Send + 'static, K: Clone + Send + 'static>(

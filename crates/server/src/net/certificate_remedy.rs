@@ -59,10 +59,10 @@ fn of_certificate(error: &CertificateError) -> Option<&'static str> {
 
 #[cfg(test)]
 mod tests {
+    use quorate_config::{ClientCertificate, TlsSettings, TlsVersion};
     use rustls::pki_types::pem::PemObject;
 
     use super::*;
-    use crate::config::{ClientCertificate, TlsSettings, TlsVersion};
     use crate::net::listener_tls::ListenerTls;
     use crate::testing::{Authority, TestFolder};
 

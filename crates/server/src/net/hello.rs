@@ -5,9 +5,8 @@
 //! Limits: `HELLO_BYTES_MAX`; every length is checked before it is used.
 
 use bytes::{Buf, BufMut, BytesMut};
+use quorate_config::limits::BOOTSTRAP_NODES_MAX;
 use quorate_state::{Incarnation, NodeId};
-
-use crate::limits::BOOTSTRAP_NODES_MAX;
 
 const MAGIC: &[u8; 8] = b"QUORATE\x01";
 
@@ -241,8 +240,9 @@ fn take_array<const N: usize>(input: &mut &[u8]) -> Result<[u8; N], HelloError> 
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use proptest::prelude::*;
+
+    use super::*;
 
     fn hello() -> impl Strategy<Value = Hello> {
         let member = (any::<u64>(), "[a-z0-9-]{0,63}", any::<[u8; 16]>())

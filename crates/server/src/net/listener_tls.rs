@@ -11,15 +11,15 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use quorate_config::{ClientCertificate, TlsSettings, TlsVersion};
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
 
-use super::certificate_remedy::flaw_of;
-use super::tls::{earliest_expiry_s, resume_nothing};
-use crate::config::{ClientCertificate, TlsSettings, TlsVersion};
 use crate::limits::TLS_FILE_BYTES_MAX;
+use crate::net::certificate_remedy::flaw_of;
+use crate::net::tls::{earliest_expiry_s, resume_nothing};
 
 /// Why the files of a listener cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -28,15 +28,15 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_rustls::TlsStream;
 
-use super::frame::{self, Frame, FrameError, FrameKind};
-use super::hello::{Fingerprint, Hello, HelloError, LinkKind};
-use super::peer_addresses::PeerAddresses;
-use super::tls::{PeerTls, TlsError, check_name};
 use crate::limits::{
     ACCEPT_PAUSE, ADDRESS_BYTES_MAX, FRAME_BYTES_MAX, HELLO_BYTES_MAX, PEER_BACKOFF_MAX, PEER_BACKOFF_MIN,
     PEER_HANDSHAKE_TIMEOUT, PEER_HANDSHAKES_MAX, PEER_IDLE_MAX, PEER_KEEP_ALIVE, PEER_READ_BYTES,
     PEER_SILENT_PROBE, PEER_WRITE_BYTES,
 };
+use crate::net::frame::{self, Frame, FrameError, FrameKind};
+use crate::net::hello::{Fingerprint, Hello, HelloError, LinkKind};
+use crate::net::peer_addresses::PeerAddresses;
+use crate::net::tls::{PeerTls, TlsError, check_name};
 
 /// Capacity that an empty outgoing buffer may keep.
 const SPARE_BYTES_MAX: usize = 1024 * 1024;

@@ -7,6 +7,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use quorate_config::PeerSettings;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::pki_types::pem::PemObject;
@@ -16,8 +17,7 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
-use super::certificate_remedy::flaw_of;
-use crate::config::PeerSettings;
+use crate::net::certificate_remedy::flaw_of;
 
 /// Both sides of mutual TLS, ready for use.
 #[derive(Clone)]

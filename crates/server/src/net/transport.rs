@@ -13,9 +13,9 @@ use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, Interest, ReadBuf};
 use tokio_rustls::server::TlsStream;
 
-use super::socket::{Metered, Socket};
-use super::websocket::WebSocket;
 use crate::limits::CLIENT_READ_BYTES;
+use crate::net::socket::{Metered, Socket};
+use crate::net::websocket::WebSocket;
 
 /// What one turn of a transport did.
 #[derive(Clone, Copy, Default, Debug, PartialEq, Eq)]

@@ -22,10 +22,10 @@ use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{self, Message};
 
-use super::arrival::Instead;
-use super::socket::{Carrier, Socket};
-use super::transport::Progress;
+use crate::clients::handshake::Instead;
 use crate::limits::{WEBSOCKET_HEAD_BYTES_MAX, WEBSOCKET_READ_BUFFER_BYTES, WEBSOCKET_SLACK_BYTES};
+use crate::net::socket::{Carrier, Socket};
+use crate::net::transport::Progress;
 
 /// Sub-protocols accepted, best first; the second is what MQTT 3.1 clients offer.
 const PROTOCOLS: [&str; 2] = ["mqtt", "mqttv3.1"];

@@ -1,14 +1,12 @@
 //! Situations, and what is found in them.
 
 use quorate_codec::Text;
+use quorate_node::node::NodeDuty;
 use quorate_state::command::NodeRecord;
+use quorate_state::control::{MemberState, PlacementViolation, RemovalState};
 use quorate_state::{Incarnation, LogIndex, Timestamp};
 
-use quorate_node::node::NodeDuty;
-use quorate_state::control::PlacementViolation;
-
 use super::*;
-use quorate_state::control::{MemberState, RemovalState};
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -1,0 +1,98 @@
+//! What the admin listener answers while the node has not started yet: what it waits for.
+//!
+//! A first start waits for the other first nodes, and a node that joins for the cluster, however long that takes. Whoever asks the node
+//! hears the same as its log says.
+//!
+//! Owns: that word, and the few routes that there are before there is a node. Does not: wait.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Json, Response};
+use axum::routing::get;
+use parking_lot::Mutex;
+use quorate_api::{Clause, Readiness};
+use tokio::net::TcpListener;
+use tokio::runtime::Handle;
+use tokio::task::JoinHandle;
+
+use crate::admin::error::ApiError;
+use crate::admin::guard::{self, Guard};
+
+/// What the start waits for, as a sentence without its end.
+pub struct Waiting(Mutex<String>);
+
+impl Default for Waiting {
+    fn default() -> Self {
+        Waiting(Mutex::new("it reads its data".to_owned()))
+    }
+}
+
+impl Waiting {
+    /// From now on it waits for this.
+    pub fn tell(&self, what: String) {
+        *self.0.lock() = what;
+    }
+
+    fn sentence(&self) -> String {
+        format!("the node has not started yet: {}", self.0.lock())
+    }
+}
+
+/// Answers until it is dropped.
+pub struct Answering(JoinHandle<()>);
+
+impl Answering {
+    /// Ends it. When this returns, whoever asks reaches the node.
+    pub async fn end(mut self) {
+        self.0.abort();
+        // It was told to end: that it did is no news.
+        let _aborted = (&mut self.0).await;
+    }
+}
+
+impl Drop for Answering {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+/// Answers on the listener that the node takes over when it has started. Gives it back with what answers meanwhile.
+///
+/// # Errors
+/// When the system does not let the socket be shared.
+pub fn answer(
+    listener: TcpListener,
+    waiting: &Arc<Waiting>,
+    guard: &Arc<Guard>,
+    runtime: &Handle,
+) -> std::io::Result<(TcpListener, Answering)> {
+    let _entered = runtime.enter();
+    let own = listener.into_std()?;
+    let shared = TcpListener::from_std(own.try_clone()?)?;
+    let routes = router(waiting.clone(), guard.clone());
+    let answering = Answering(runtime.spawn(super::serve(shared, routes)));
+    Ok((TcpListener::from_std(own)?, answering))
+}
+
+fn router(waiting: Arc<Waiting>, guard: Arc<Guard>) -> Router {
+    Router::new()
+        .route("/livez", get(async || "ok\n"))
+        .route("/readyz", get(readyz))
+        .route("/readyz/{listener}", get(readyz))
+        .fallback(not_started)
+        .layer(axum::middleware::from_fn_with_state(guard, guard::check))
+        .with_state(waiting)
+}
+
+async fn readyz(State(waiting): State<Arc<Waiting>>) -> Response {
+    let readiness = Readiness::of(vec![Clause::failed("started", waiting.sentence())]);
+    (StatusCode::SERVICE_UNAVAILABLE, Json(readiness)).into_response()
+}
+
+async fn not_started(State(waiting): State<Arc<Waiting>>) -> ApiError {
+    let hint = "start the nodes that it waits for; `quorate doctor --config FILE` says which cannot be reached, and why";
+    ApiError::unavailable("starting", waiting.sentence(), hint)
+}

@@ -1,0 +1,14 @@
+//! Client connections: listeners, limits, handshakes and one task per connection.
+//!
+//! Owns: a connection from accept to close. Does not: understand MQTT; `quorate_node::client` does.
+
+pub mod authentication;
+pub mod connection;
+pub mod connection_limits;
+mod end_reason;
+pub mod handshake;
+pub mod large_packets;
+pub mod linger;
+mod listen_socket;
+pub mod listener;
+mod publish_times;

@@ -1,0 +1,9 @@
+//! Periodic tasks that watch the node, and the readiness verdict.
+//!
+//! Owns: the tasks. Does not: hold the values that lower rooms read; those are in `status` and `clients::admission`.
+
+pub mod admission;
+pub mod data_dir;
+pub mod sampler;
+pub mod split_cluster;
+pub mod sys_topics;

@@ -1,0 +1,98 @@
+//! Ends the node when its data folder is not where it was.
+//!
+//! A removed folder lives on in the files that the process has open, and takes writes and syncs as if nothing had happened. All of it is lost
+//! with the process, and a removed folder on a second node would take the majority with it. So the node must not count what it writes there.
+//! Owns: looking every second. Does not: get anything back. With an empty folder the next start joins anew, as after a lost disk.
+//! Invariants: a folder that cannot be looked at is taken to be there; what is wrong with a disk shows when it is written.
+//! See: docs/operations/failure-behaviour.md.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use quorate_storage::Disk;
+use quorate_storage::identity::DirectoryLock;
+
+use crate::disk::data_dir::{BODIES, CHECKPOINTS, LOG};
+use crate::limits::LOOK_EVERY;
+use crate::process::exit::{ExitCode, stop_now};
+
+/// The data folder of a running node.
+#[derive(Clone)]
+pub struct FolderWatch {
+    /// Where it is, for messages.
+    pub path: PathBuf,
+    /// Its files.
+    pub disk: Arc<dyn Disk>,
+    /// Taken when the node started.
+    pub lock: Arc<DirectoryLock>,
+}
+
+impl FolderWatch {
+    /// What is missing, in words; `None` while all is in place.
+    fn loss(&self) -> Option<String> {
+        if !self.lock.is_in_place().unwrap_or(true) {
+            return Some("was removed or moved".to_owned());
+        }
+        let is_gone = |error: io::Error| error.kind() == io::ErrorKind::NotFound;
+        let lost =
+            [LOG, BODIES, CHECKPOINTS].into_iter().find(|part| self.disk.list(part).is_err_and(is_gone))?;
+        Some(format!("has lost its folder {lost}"))
+    }
+}
+
+/// Looks every second, until the task is dropped.
+pub async fn run(watch: FolderWatch) {
+    loop {
+        tokio::time::sleep(LOOK_EVERY).await;
+        let look = watch.clone();
+        if let Ok(Some(loss)) = tokio::task::spawn_blocking(move || look.loss()).await {
+            let path = watch.path.display();
+            let reason = format!(
+                "the data folder {path} {loss} while the node ran, and what is written to it now would be lost. If it was moved, move \
+                 it back before the next start. If it is gone, start the node with an empty one: it joins anew, and gets its data from \
+                 the others"
+            );
+            stop_now(ExitCode::Disk, &reason);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::path::Path;
+
+    use quorate_storage::disk::os::OsDisk;
+    use quorate_storage::identity;
+
+    use super::*;
+    use crate::testing::TestFolder;
+
+    fn watch(folder: &Path) -> FolderWatch {
+        let disk = OsDisk::new(folder).unwrap();
+        for part in [LOG, BODIES, CHECKPOINTS] {
+            disk.create_directory(part).unwrap();
+        }
+        let lock = Arc::new(identity::lock(&disk).unwrap());
+        FolderWatch { path: folder.to_owned(), disk: Arc::new(disk), lock }
+    }
+
+    #[test]
+    fn folder_that_is_removed_moved_or_replaced_is_noticed() {
+        let folder = TestFolder::new();
+        let data = folder.path().join("data");
+        let aside = folder.path().join("aside");
+        let first = watch(&data);
+        assert_eq!(first.loss(), None);
+        fs::rename(&data, &aside).unwrap();
+        assert!(first.loss().unwrap().contains("moved"));
+        let second = watch(&data);
+        assert_eq!(second.loss(), None);
+        assert!(first.loss().unwrap().contains("moved"), "another folder is in its place");
+        fs::remove_dir_all(data.join(LOG)).unwrap();
+        assert_eq!(second.loss().unwrap(), "has lost its folder log");
+        fs::remove_dir_all(&data).unwrap();
+        assert!(second.loss().unwrap().contains("removed"));
+    }
+}

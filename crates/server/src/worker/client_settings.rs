@@ -1,0 +1,75 @@
+//! What holds for all client connections of a node, from its configuration.
+//!
+//! Owns: the translation. Does not: choose limits; `config` and the founding do.
+
+use std::time::Duration;
+
+use quorate_codec::Limits;
+use quorate_codec::limits::{PACKET_BYTES_MAX, VARINT_MAX};
+use quorate_config::Config;
+use quorate_node::client::ClientConfig;
+use quorate_state::SessionLimits;
+
+use crate::disk::founding::Settings;
+use crate::limits::CONNECT_BYTES_MAX;
+use crate::process::memory_budget::Shares;
+
+/// Messages that wait for the window of one transient session, besides those in its mailbox. From half of this on, they
+/// stay in the mailbox.
+const DIRECT_QUEUE_MESSAGES_MAX: usize = 20_000;
+
+/// A client without Keep Alive is closed after so long without a packet (abuse: dead sockets pile up).
+const IDLE_DEADLINE: Duration = Duration::from_secs(24 * 3600);
+
+/// Settings for client connections. What replicas must agree on comes from the founding until an operator changes it, see
+/// [`with_limits`]; the rest from the file.
+pub fn client_config(config: &Config, settings: &Settings, shares: Shares) -> ClientConfig {
+    let limits = &config.limits;
+    let packet_bytes_max = shares.packet_bytes(limits.packet_bytes_max);
+    if packet_bytes_max < limits.packet_bytes_max {
+        let configured_bytes = limits.packet_bytes_max;
+        tracing::warn!(
+            packet_bytes_max,
+            configured_bytes,
+            "packets are limited to a sixty-fourth of the memory"
+        );
+    }
+    // What is so near to the largest packet of the protocol means that one: clients are told no limit then.
+    let packet_bytes_max = if packet_bytes_max > VARINT_MAX { PACKET_BYTES_MAX } else { packet_bytes_max };
+    let connection = quorate_node::ConnectionConfig {
+        limits: Limits { packet_bytes_max, connect_bytes_max: CONNECT_BYTES_MAX, ..Limits::default() },
+        connect_deadline: limits.connect_timeout,
+        keep_alive_max_s: u16::try_from(limits.keep_alive_max.as_secs()).unwrap_or(u16::MAX),
+        idle_deadline: IDLE_DEADLINE,
+        receive_max: limits.receive_max,
+        topic_alias_max: limits.topic_alias_max,
+        ..quorate_node::ConnectionConfig::default()
+    };
+    let in_force = settings.session_limits();
+    let config = ClientConfig {
+        connection,
+        session_expiry_max_s: in_force.session_expiry_max_s,
+        inflight_max: in_force.inflight_max,
+        direct_queue_messages_max: DIRECT_QUEUE_MESSAGES_MAX,
+        direct_queue_bytes_max: shares.direct_queue_bytes(),
+        subscriptions_max: 0,
+        partitions: settings.partitions(),
+        anonymous_allowed: limits.anonymous,
+        refers: false,
+    };
+    with_limits(&config, in_force)
+}
+
+/// The same for connections that come when sessions have these limits.
+pub fn with_limits(config: &ClientConfig, limits: SessionLimits) -> ClientConfig {
+    let subscriptions_max = usize::try_from(limits.subscriptions_max).unwrap_or(usize::MAX);
+    let mut config = ClientConfig {
+        session_expiry_max_s: limits.session_expiry_max_s,
+        inflight_max: limits.inflight_max,
+        subscriptions_max,
+        ..config.clone()
+    };
+    config.connection.limits.filters_per_packet_max =
+        subscriptions_max.max(Limits::default().filters_per_packet_max);
+    config
+}
