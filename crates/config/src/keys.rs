@@ -3,5 +3,12 @@
 //! Owns: the type, bounds and parsing of each key. Does not: check relations between sections.
 
 pub mod admin;
+pub mod cluster;
+pub mod limits;
 pub mod listener;
+pub mod log;
+pub mod node;
+pub mod peer;
+pub mod storage;
+pub mod sys;
 pub mod telemetry;

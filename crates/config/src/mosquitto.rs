@@ -5,7 +5,8 @@
 
 use std::path::Path;
 
-use crate::{ConfigError, suggestion};
+use crate::error::ConfigError;
+use crate::suggestion;
 
 /// Lines that are translated; more would hide the first one.
 const LINES_TOLD_MAX: usize = 30;
@@ -123,7 +124,7 @@ mod tests {
         let text = "# Place your local configuration in /etc/mosquitto/conf.d/\n\npid_file /run/mosquitto/mosquitto.pid\n\
                     persistence true\npersistence_location /var/lib/mosquitto/\nlistener 1883\nallow_anonymous true\n\
                     max_packet_size 1048576\npersistent_client_expiration 14d\nsomething else\n";
-        let errors = super::super::parse(Path::new("mosquitto.conf"), text).unwrap_err();
+        let errors = crate::parse(Path::new("mosquitto.conf"), text).unwrap_err();
         let said: Vec<String> = errors.iter().map(ToString::to_string).collect();
         assert!(
             said[0].starts_with("mosquitto.conf:3:1: this is a configuration of Mosquitto; "),

@@ -11,7 +11,8 @@ use std::time::Duration;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use crate::{ConfigError, suggestion, units};
+use crate::error::ConfigError;
+use crate::{suggestion, units};
 
 /// Where in the file something stands: a byte range.
 pub type Place = Range<usize>;

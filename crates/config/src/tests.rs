@@ -1,6 +1,7 @@
 //! Configuration files with one error each, and what is said of it.
 
 use super::*;
+use crate::log_filter::normalised;
 
 /// Checks that `text` has exactly these errors, each given as `line:column` and a piece of its message or hint.
 fn check_errors(text: &str, expected: &[(usize, usize, &str)]) {

@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use crate::ConfigError;
+use crate::error::ConfigError;
 
 /// The text, or what is wrong with the bytes.
 pub fn decoded(file: &Path, bytes: Vec<u8>) -> Result<String, ConfigError> {
@@ -73,6 +73,6 @@ mod tests {
         check(b"[node]\nzone = \"K\xf6ln\"\n".to_vec(), (2, 10), "0xf6");
         let marked =
             decoded(Path::new("q.toml"), b"\xef\xbb\xbf[node]\r\nname = \"n1\"\r\n".to_vec()).unwrap();
-        assert!(super::super::parse(Path::new("q.toml"), &marked).is_ok(), "a mark and CRLF do no harm");
+        assert!(crate::parse(Path::new("q.toml"), &marked).is_ok(), "a mark and CRLF do no harm");
     }
 }

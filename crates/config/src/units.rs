@@ -4,6 +4,8 @@
 
 use std::time::Duration;
 
+pub(crate) const MIB: u64 = 1024 * 1024;
+
 /// Why a value with a unit was refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnitError {

@@ -6,8 +6,8 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use crate::address::read_address;
 use crate::limits::{ADMIN_HOST_NAMES_MAX, HOST_NAME_BYTES_MAX};
-use crate::read_address;
 use crate::reader::{Reader, Section};
 
 /// The admin HTTP listener.

@@ -8,10 +8,11 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use crate::address::{check_name, check_plaintext, read_address};
+use crate::keys::limits::LimitSettings;
 use crate::limits::{ADVERTISE_BYTES_MAX, HANDSHAKES_MAX, PROXY_NETWORKS_MAX, UNIX_PATH_BYTES_MAX};
 use crate::network::Network;
 use crate::reader::{Place, Reader, Section};
-use crate::{LimitSettings, check_name, check_plaintext, read_address};
 
 /// One listener for clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
