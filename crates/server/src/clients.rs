@@ -2,9 +2,11 @@
 //!
 //! Owns: a connection from accept to close. Does not: understand MQTT; `quorate_node::client` does.
 
+pub mod admission;
 pub mod authentication;
 pub mod connection;
 pub mod connection_limits;
+pub mod context;
 mod end_reason;
 pub mod handshake;
 pub mod large_packets;

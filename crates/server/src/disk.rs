@@ -4,6 +4,7 @@
 
 pub mod backup;
 pub mod checkpoint_writer;
+pub mod checkpoints;
 pub mod compaction;
 pub mod damaged;
 pub mod data_dir;
@@ -13,4 +14,5 @@ pub mod log_queue;
 pub mod log_source;
 pub mod log_writer;
 pub mod rescue;
+pub mod scrub;
 pub mod snapshots;

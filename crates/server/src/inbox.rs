@@ -7,6 +7,7 @@
 //! the admin listener are refused beyond `ADMIN_QUESTIONS_MAX`.
 
 pub mod heartbeat;
+pub mod joins;
 pub mod operations;
 pub mod question;
 

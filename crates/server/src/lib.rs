@@ -1,13 +1,15 @@
-//! The daemon as a library: configuration, sockets, TLS, threads, admin HTTP around the pure node.
+//! The daemon as a library: sockets, TLS, threads and admin HTTP around the pure node.
 //!
-//! Owns: everything of `quorate serve` that touches the operating system. Does not: decide anything about messages,
-//! sessions or consensus; `quorate-node` does. Entry points: [`serve`], [`config::load`], [`daemon::Daemon`].
-//! Invariants: all queues are bounded and say what happens when full; whoever starts a thread or task ends it.
-//! Limits: see `limits`. See: ARCHITECTURE.md, docs/decisions/0006-threads-and-runtime.md.
+//! The crate is divided into rooms. Each imports only the rooms after it, which `cargo xtask tidy` checks:
+//! `serve`, `admin`, `watch`, `inquiry`, `clients`, `peers`, `worker`, `disk`, `inbox`, `status`, `net`, `process`, `limits`.
+//!
+//! Owns: everything in `quorate serve` that touches the operating system. Does not: decide anything about messages,
+//! sessions or consensus; `quorate-node` does. Entry points: [`serve()`], [`serve::daemon::Daemon`].
+//! Invariants: every queue is bounded and states what happens when it is full; the code that starts a thread or task ends it.
+//! See: ARCHITECTURE.md, docs/decisions/0053-server-rooms.md, docs/decisions/0006-threads-and-runtime.md.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::cast_possible_truncation))]
 
 pub mod admin;
-mod base64;
 pub mod clients;
 pub mod disk;
 pub mod inbox;

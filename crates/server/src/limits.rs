@@ -213,9 +213,9 @@ pub const LOG_QUEUE_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// as full until it takes what waits: the node takes no entries of peers meanwhile and proposes none.
 pub const LOG_WAIT_MAX: Duration = Duration::from_millis(100);
 
-/// Checkpoints and snapshots on their way to the keeper thread. More of them the worker keeps: for each group there is one checkpoint at
+/// Checkpoints and snapshots on their way to the checkpoint writer thread. More of them the worker keeps: for each group there is one checkpoint at
 /// a time, one snapshot to be put in force, and one for each member to be sent.
-pub const KEEPER_JOBS_MAX: usize = 64;
+pub const CHECKPOINT_JOBS_MAX: usize = 64;
 
 /// Publishes of one connection that are timed at once, 24 bytes each. The Receive Maximum is 1,024 by default; of what a
 /// client of MQTT 3 has more under way than this, no time is taken.
@@ -310,18 +310,18 @@ pub const NODE_EVENTS_MAX: usize = 1024;
 pub const NODE_EVENT_TEXT_BYTES_MAX: usize = 512;
 
 /// How often the nodes of `cluster.bootstrap` without a link are asked which cluster they are in. Each costs a TLS handshake.
-pub const APART_ASK_EVERY: Duration = Duration::from_secs(5);
+pub const SPLIT_ASK_EVERY: Duration = Duration::from_secs(5);
 
 /// How long after its start a node waits for the answers of nodes that might make its own cluster the wrong one: about as long as machines
 /// that got their power back together differ.
-pub const APART_WAIT_MAX: Duration = Duration::from_secs(10);
+pub const SPLIT_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// How often the node looks whether it takes clients. A part of the second in which one that has lost its majority has to stop.
-pub const DOOR_LOOK_EVERY: Duration = Duration::from_millis(100);
+pub const ADMISSION_LOOK_EVERY: Duration = Duration::from_millis(100);
 
 /// A node that has started and has had a lease for so long takes clients although it is not ready: a group without a majority is to
 /// keep only its own clients away.
-pub const DOOR_START_WAIT: Duration = Duration::from_secs(10);
+pub const ADMISSION_START_WAIT: Duration = Duration::from_secs(10);
 
 /// Events per page of an admin answer.
 pub const ADMIN_EVENTS_MAX: usize = 1000;
@@ -330,7 +330,7 @@ pub const ADMIN_EVENTS_MAX: usize = 1000;
 pub const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// Looks that are remembered: rates and percentiles are over the time between the first and the last of them.
-pub const LOOKS_MAX: usize = 11;
+pub const SAMPLES_MAX: usize = 11;
 
 /// Shortest pause between two events about the same reason of drops or refusals: they come in bulk.
 pub const BULK_EVENTS_EVERY: Duration = Duration::from_secs(10);

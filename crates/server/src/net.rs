@@ -1,6 +1,6 @@
-//! Sockets: clients over TCP, TLS, WebSocket and Unix sockets, other nodes over mutual TLS.
+//! Transports: TCP, TLS, WebSocket and Unix sockets for clients, framed links over mutual TLS for peers.
 //!
-//! Owns: listeners, what is spoken before MQTT, links between nodes and their frames. Does not: know MQTT packets or consensus.
+//! Owns: byte streams and frames. Does not: accept clients (`clients`), or know MQTT packets or consensus.
 
 pub mod certificate_remedy;
 pub mod frame;
@@ -14,3 +14,4 @@ pub mod tls;
 pub mod transport;
 pub mod unix_socket;
 pub mod websocket;
+pub mod wrong_protocol;

@@ -2,7 +2,9 @@
 //!
 //! Owns: both sides of each exchange. Does not: dial, frame or encrypt; `net` does.
 
+pub mod bootstrap;
 pub mod certificates;
+pub mod inquiries;
 pub mod join;
 pub mod receiver;
 pub mod repair;

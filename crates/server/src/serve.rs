@@ -4,10 +4,16 @@
 //! Limits: a clean stop takes at most the grace, `DEPARTURE_MAX` and `STOP_TIMEOUT`; then the process ends anyway: nothing
 //! acknowledged is at risk.
 
+mod boot;
 pub mod config_check;
 pub mod daemon;
+pub mod error;
+mod first_start;
 mod recovery;
+pub mod sockets;
 mod systemd;
+mod threads;
+mod wiring;
 
 use std::io::Read;
 use std::path::PathBuf;
@@ -19,11 +25,11 @@ use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
-use crate::admin::health;
 use crate::limits::{DEPARTURE_MAX, STOP_TIMEOUT};
 use crate::process::exit::ExitCode;
 use crate::process::logging::LogLevel;
-use crate::serve::daemon::{Daemon, Source, StartError};
+use crate::serve::daemon::{Daemon, Source};
+use crate::serve::error::StartError;
 use crate::serve::systemd::ServiceManager;
 
 /// Threads for sockets.
@@ -109,7 +115,7 @@ pub fn serve(options: ServeOptions) -> Result<(), ServeError> {
                 _ = stopped.wait_for(|stop| *stop) => break,
                 () = tick(&mut watchdog) => {
                     // A stuck worker is silence: the service manager ends the node, and starts it anew.
-                    if health::stuck_for(daemon.edge()).is_none() {
+                    if daemon.health().stuck_for().is_none() {
                         manager.alive();
                     }
                 }

@@ -12,11 +12,15 @@ use quorate_codec::{
     Connect, Limits, Packet, PacketId, ProtocolVersion, Publish, PublishQoS, QoS, RetainHandling, Role,
     Subscribe, SubscriptionOptions, Text, TopicFilter, TopicName,
 };
+use quorate_config::{BootstrapNode, Config};
+use quorate_state::NodeId;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use tokio_tungstenite::tungstenite;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
+
+use crate::net::hello::Member;
 
 /// Writes the program's log into the test's output.
 pub fn log() {
@@ -371,4 +375,22 @@ pub fn http_get(address: SocketAddr, path: &str) -> (u16, String) {
     let (head, body) = answer.split_once("\r\n\r\n").unwrap();
     let status = head.split(' ').nth(1).unwrap().parse().unwrap();
     (status, body.to_owned())
+}
+
+/// The default configuration with n1, n2 and n3 as first nodes.
+pub fn three_node_config() -> Config {
+    let mut config = Config::default();
+    config.cluster.bootstrap = ["n1", "n2", "n3"]
+        .map(|name| BootstrapNode { name: name.to_owned(), peer: format!("{name}:1") })
+        .into();
+    config
+}
+
+/// These three nodes as members, on the given disks.
+pub fn three_members(disks: [u8; 3]) -> Vec<Member> {
+    (1..)
+        .zip(["n1", "n2", "n3"])
+        .zip(disks)
+        .map(|((id, name), disk)| Member { id: NodeId(id), name: name.to_owned(), disk: [disk; 16] })
+        .collect()
 }

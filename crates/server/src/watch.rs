@@ -3,7 +3,11 @@
 //! Owns: the tasks. Does not: hold the values that lower rooms read; those are in `status` and `clients::admission`.
 
 pub mod admission;
+pub mod context;
 pub mod data_dir;
+pub mod disk_space;
+pub mod health;
+pub mod memory;
 pub mod sampler;
 pub mod split_cluster;
 pub mod sys_topics;

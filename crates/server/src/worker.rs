@@ -5,5 +5,6 @@
 pub mod client_settings;
 pub mod drain;
 pub mod event_loop;
+pub mod lease;
 pub mod mailbox;
 pub mod router;

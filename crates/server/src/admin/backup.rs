@@ -1,6 +1,6 @@
 //! `POST /v1/backup`: the state of the whole cluster as one stream of bytes, a backup file.
 //!
-//! Owns: the steps of a backup, which node keeps which group's part, the stream. Does not: keep parts; see `cuts`.
+//! Owns: the steps of a backup, which node keeps which group's part, the stream. Does not: keep parts; see `disk::backup::views`.
 //! Invariants: a step is given to all groups after all have done the one before; a backup whose hold did not last to its end
 //! is not begun to be sent; a stream without the frame of its end, or with an error in it, is no backup.
 //! Limits: one at a time on a node and, by the hold, in the cluster; `BACKUP_TRIES`, `BACKUP_HOLD_MS`, `BACKUP_PIECE_MAX`, `BACKUP_STALL_MAX`.
@@ -26,35 +26,22 @@ use quorate_storage::snapshot::{Chunk, Content};
 use tokio::sync::mpsc;
 
 use crate::admin::error::ApiError;
-use crate::admin::{AdminState, ConnectionDeadline};
+use crate::admin::http::ConnectionDeadline;
+use crate::admin::state::AdminState;
 use crate::disk::backup::format::{BackupEnd, BackupHead, Frame, preamble};
 use crate::disk::backup::last;
-use crate::disk::backup::views::{self, Claim, PartReader};
+use crate::disk::backup::views::{self, Claim};
 use crate::disk::data_dir::random;
-use crate::disk::founding::Settings;
 use crate::inbox::operations::OperationError;
 use crate::inbox::question::{Question, look};
 use crate::limits::{BACKUP_HOLD_MS, BACKUP_PIECE_MAX, BACKUP_STALL_MAX, BACKUP_TRIES};
 use crate::net::hello::LinkKind;
 use crate::net::peer::PeerConnection;
-use crate::status::events::{NodeEvent, unix_ms};
+use crate::process::clock::unix_ms;
+use crate::status::events::NodeEvent;
 
 /// Pieces of the stream made ahead of whoever takes them.
 const PIECES_AHEAD: usize = 4;
-
-/// What backups are taken with.
-pub struct Backups {
-    settings: Settings,
-    parts: PartReader,
-    alone: std::sync::Arc<tokio::sync::Mutex<()>>,
-}
-
-impl Backups {
-    /// For a node of a cluster with these settings.
-    pub fn new(settings: Settings, parts: PartReader) -> Backups {
-        Backups { settings, parts, alone: std::sync::Arc::default() }
-    }
-}
 
 /// A backup of the whole cluster, as a stream of bytes.
 #[utoipa::path(post, path = "/v1/backup", responses(
@@ -91,7 +78,7 @@ pub async fn backup(
     let backup = cut(&admin, &keepers).await?;
     let taken_at_unix_ms = unix_ms();
     tracing::info!(backup = %format!("{:016x}", backup.0), "backup: all groups are cut");
-    admin.edge.events.note(&NodeEvent::Backup("A backup of the cluster began.".to_owned()));
+    admin.diagnostics.events.note(&NodeEvent::Backup("A backup of the cluster began.".to_owned()));
     let head = BackupHead {
         backup: format!("{:016x}", backup.0),
         cluster: admin.cluster_name.to_string(),
@@ -101,7 +88,7 @@ pub async fn backup(
         taken_at_unix_ms,
         settings: admin.backups.settings.clone(),
     };
-    let claim = admin.edge.cuts.claim(backup);
+    let claim = admin.backup_views.claim(backup);
     let (sender, pieces) = mpsc::channel(PIECES_AHEAD);
     let output = Output { sender, deadline, bytes: 0, bodies: 0, records: 0 };
     let writing =
@@ -121,7 +108,7 @@ pub async fn backup(
 /// Who keeps each group's part: this node where it has a replica, otherwise a voter with a link to this node.
 async fn keepers(admin: &AdminState, status: &NodeStatus) -> Result<BTreeMap<GroupId, NodeId>, ApiError> {
     let partitions = admin.backups.settings.partitions();
-    let placement = look(&admin.edge, move |node, _| {
+    let placement = look(&admin.inbox, move |node, _| {
         let all = (0..=partitions).map(GroupId);
         all.map(|group| (group, node.placement(group).unwrap_or_default())).collect::<BTreeMap<_, _>>()
     });
@@ -198,7 +185,7 @@ async fn step(
         step: step(*keeper),
     };
     let operations = keepers.iter().map(operation).collect();
-    admin.edge.operations.carry_out_all(&admin.edge.inbox, operations).await
+    admin.operations.carry_out_all(&admin.inbox, operations).await
 }
 
 /// A backup on its way out.
@@ -219,7 +206,7 @@ impl Writing {
         for (_, connection) in std::mem::take(&mut self.connections) {
             connection.close().await;
         }
-        let metrics = &self.admin.edge.metrics;
+        let metrics = &self.admin.metrics;
         match &error {
             None => {
                 metrics.backups_taken.add(1);
@@ -238,7 +225,7 @@ impl Writing {
         let said = error.as_ref().map_or("A backup of the cluster was taken.".to_owned(), |error| {
             format!("A backup of the cluster broke off: {error}")
         });
-        self.admin.edge.events.note(&NodeEvent::Backup(said));
+        self.admin.diagnostics.events.note(&NodeEvent::Backup(said));
         let Output { bytes, bodies, records, .. } = self.output;
         let groups = u32::try_from(self.keepers.len()).unwrap_or(u32::MAX);
         let end = BackupEnd { groups, bodies, records, bytes, error };
@@ -249,7 +236,7 @@ impl Writing {
     async fn write(&mut self, head: BackupHead) -> Result<(), String> {
         self.output.put(preamble()).await?;
         self.output.put(Frame::Head(head).encode()).await?;
-        let own = self.admin.edge.node;
+        let own = self.admin.node;
         for (group, keeper) in self.keepers.clone() {
             let written = if keeper == own {
                 self.write_own(group).await
@@ -275,7 +262,7 @@ impl Writing {
         let connection = match self.connections.entry(keeper) {
             Entry::Occupied(open) => open.into_mut(),
             Entry::Vacant(place) => {
-                let links = self.admin.edge.links.as_ref().ok_or("there are no links to other nodes")?;
+                let links = self.admin.links.as_ref().ok_or("there are no links to other nodes")?;
                 let opened = links.open(keeper, LinkKind::Backup).await;
                 place.insert(opened.map_err(|error| error.to_string())?)
             }

@@ -5,14 +5,16 @@
 use axum::extract::State;
 use axum::response::Json;
 use quorate_api::{
-    ClusterState, ErrorBody, GroupKind, GroupState, GroupStatus, NodeState, NodeStatus, PlacementViolation,
+    ClusterState, ErrorBody, GroupKind, GroupStatus, NodeState, NodeStatus, PlacementViolation,
     ReplicaStatus, Totals,
 };
 use quorate_state::{CONTROL, NodeId};
 use serde::Deserialize;
 
+use crate::admin::diagnosis::{self, role_of};
 use crate::admin::error::{ApiError, ApiQuery};
-use crate::admin::{AdminState, diagnosis, duty, health, why};
+use crate::admin::state::AdminState;
+use crate::admin::{duty, health, why};
 use crate::inbox::question::Question;
 use crate::status::metrics::listeners::PEER;
 
@@ -42,18 +44,18 @@ pub async fn state(
 
 fn translate(admin: &AdminState, status: &quorate_node::node::NodeStatus, ready: bool) -> ClusterState {
     let groups: Vec<GroupStatus> = status.groups.iter().map(|group| translate_group(status, group)).collect();
-    let connections = admin.edge.metrics.connections();
+    let connections = admin.metrics.connections();
     // A node that another one of its name came for is no member any more; its identity is only kept so that nobody else gets it.
     let nodes = status
         .nodes
         .iter()
         .filter(|(_, membership)| *membership != quorate_state::control::NodeStatus::Removed)
         .map(|(record, membership)| {
-            let heard = admin.edge.heard.lock().ready(record.id);
+            let heard = admin.diagnostics.peer_figures.lock().ready(record.id);
             let runs = *membership == quorate_state::control::NodeStatus::Live;
             let ready = if record.id == status.id { Some(ready) } else { heard.filter(|_| runs) };
             let own = record.id == status.id;
-            let certificate = admin.edge.metrics.listeners.expiry_s(PEER).filter(|_| own);
+            let certificate = admin.metrics.listeners.expiry_s(PEER).filter(|_| own);
             let node = translate_node(status, record, membership, (ready, connections));
             NodeStatus { peer_certificate_expiry_s: certificate, ..node }
         });
@@ -111,19 +113,6 @@ fn translate_node(
         ready,
         connections: own.then_some(connections),
         peer_certificate_expiry_s: None,
-    }
-}
-
-/// What the replica here is.
-pub(super) fn role_of(
-    status: &quorate_node::node::NodeStatus,
-    group: &quorate_node::node::GroupStatus,
-) -> GroupState {
-    match group.leader {
-        Some(leader) if leader == status.id => GroupState::Leader,
-        _ if group.learners.contains(&status.id) => GroupState::Learner,
-        Some(_) => GroupState::Follower,
-        None => GroupState::Candidate,
     }
 }
 

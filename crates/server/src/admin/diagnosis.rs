@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use quorate_api::{Clause, Diagnosis};
+use quorate_api::{Clause, Diagnosis, GroupState};
 use quorate_node::client::Pressure;
 use quorate_node::node::{GroupStatus, NodeStatus};
 use quorate_state::command::Duty;
@@ -39,11 +39,11 @@ pub struct Situation<'a> {
     /// The node was told to stop.
     pub stopping: bool,
     /// The node is in another cluster than the nodes of its configuration: what is wrong, and what helps.
-    pub apart: Option<(String, String)>,
+    pub wrong_cluster: Option<(String, String)>,
     /// Nodes of its configuration that are in another cluster, which is the wrong one.
     pub strays: Vec<String>,
     /// Nodes without a link that answer all the same.
-    pub aloof: BTreeSet<String>,
+    pub unlinked: BTreeSet<String>,
     /// For how many seconds the certificate of the links between nodes is still good; `None` for a node without.
     pub peer_certificate_s: Option<i64>,
     /// The disk is full.
@@ -84,7 +84,7 @@ const HINT_SILENT: &str =
     "start these nodes, or mend the network between this node and them; quorate events tells since when";
 const HINT_LOST: &str = "If so many are lost for good, delete nothing: `quorate rescue` makes a new cluster possible from this node's data folder, \
 see docs/operations/lost-majority.md";
-const HINT_ALOOF: &str = "they answer, so it is not the network: another process runs as this node, with a copy of its data folder or of its \
+const HINT_UNLINKED: &str = "they answer, so it is not the network: another process runs as this node, with a copy of its data folder or of its \
 configuration. quorate status, asked of one of them, shows its address. End it; if it is the real one, end this one, empty its folder and let \
 it join under a name of its own";
 const HINT_WAIT: &str =
@@ -106,7 +106,7 @@ pub fn of_node(situation: &Situation<'_>) -> Vec<Diagnosis> {
         found.push(diagnosis("stopping", text.to_owned(), "start it again when it has ended"));
         explained.extend(["running", "draining"]);
     }
-    if let Some((message, remedy)) = &situation.apart {
+    if let Some((message, remedy)) = &situation.wrong_cluster {
         found.push(diagnosis("other_cluster", sentence(message), remedy));
         explained.insert("cluster");
     }
@@ -238,8 +238,8 @@ fn of_duty(status: &NodeStatus, found: &mut Vec<Diagnosis>, explained: &mut BTre
 
 /// What to do about peers without a link.
 fn hint_silent(situation: &Situation<'_>) -> &'static str {
-    let aloof = situation.silent.iter().any(|(_, silent)| situation.aloof.contains(&silent.name));
-    if aloof { HINT_ALOOF } else { HINT_SILENT }
+    let unlinked = situation.silent.iter().any(|(_, silent)| situation.unlinked.contains(&silent.name));
+    if unlinked { HINT_UNLINKED } else { HINT_SILENT }
 }
 
 /// Lease and leaders, and what they need.
@@ -542,6 +542,16 @@ fn sentence(reason: &str) -> String {
     let first = characters.next().map(|first| first.to_ascii_uppercase());
     let rest = characters.as_str().trim_end_matches('.');
     first.map_or_else(String::new, |first| format!("{first}{rest}."))
+}
+
+/// What the replica here is.
+pub(super) fn role_of(status: &NodeStatus, group: &GroupStatus) -> GroupState {
+    match group.leader {
+        Some(leader) if leader == status.id => GroupState::Leader,
+        _ if group.learners.contains(&status.id) => GroupState::Learner,
+        Some(_) => GroupState::Follower,
+        None => GroupState::Candidate,
+    }
 }
 
 #[cfg(test)]

@@ -20,8 +20,8 @@ use quorate_state::command::{Duty, NodeRecord};
 use quorate_state::control::NodeStatus as Membership;
 use tokio::time::Instant;
 
-use crate::admin::AdminState;
 use crate::admin::error::{ApiError, ApiJson, ApiPath};
+use crate::admin::state::AdminState;
 use crate::inbox::operations::OperationError;
 use crate::inbox::question::Question;
 use crate::limits::{TRANSFER_LOOK_EVERY, TRANSFER_TIMEOUT};
@@ -64,7 +64,7 @@ pub async fn drain(
     let own = record.id == status.id;
     let leads = led_by(&status, record.id);
     let would = DrainPlan {
-        connections: own.then(|| admin.edge.metrics.connections()),
+        connections: own.then(|| admin.metrics.connections()),
         leads: leads.iter().map(|group| group.group.0).collect(),
         targets: leads.iter().map(|group| handover(&status, group)).collect(),
     };
@@ -195,7 +195,7 @@ impl AdminState {
     }
 
     pub(super) async fn operate(&self, operation: Operation, refused: &'static str) -> Result<(), ApiError> {
-        let carried_out = self.edge.operations.carry_out(&self.edge.inbox, operation).await;
+        let carried_out = self.operations.carry_out(&self.inbox, operation).await;
         carried_out.map_err(|error| match error {
             OperationError::Refused(why) => {
                 ApiError::conflict(refused, why, "`quorate status` shows the nodes and their state")
@@ -224,7 +224,7 @@ pub(super) fn known<'a>(status: &'a NodeStatus, name: &str) -> Result<(&'a NodeR
 fn state_of(admin: &AdminState, status: &NodeStatus, name: &str, duty: NodeDuty) -> DrainState {
     let leads: Vec<u32> = led_by(status, duty.node).iter().map(|group| group.group.0).collect();
     let own = duty.node == status.id;
-    let connections = own.then(|| admin.edge.metrics.connections());
+    let connections = own.then(|| admin.metrics.connections());
     DrainState {
         node: name.to_owned(),
         duty: translate(duty.duty),

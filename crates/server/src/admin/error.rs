@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Response};
 use quorate_api::{ErrorBody, ErrorDetail};
 use serde::de::DeserializeOwned;
 
-use crate::admin::NoAnswer;
+use crate::inbox::question::NoAnswer;
 
 /// Why a request failed. `return Err(ApiError::not_found("session_not_found", "...", "..."))` is all that a route does.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -166,6 +166,12 @@ pub async fn no_such_method(request: Request) -> ApiError {
         format!("{} takes no {}", request.uri().path(), request.method()),
         "GET /v1/openapi.json lists the methods of each path",
     )
+}
+
+impl IntoResponse for NoAnswer {
+    fn into_response(self) -> Response {
+        ApiError::from(self).into_response()
+    }
 }
 
 #[cfg(test)]

@@ -8,8 +8,8 @@ use axum::response::Json;
 use quorate_api::{ErrorBody, Event, EventPage};
 use serde::Deserialize;
 
-use crate::admin::AdminState;
 use crate::admin::error::{ApiError, ApiQuery};
+use crate::admin::state::AdminState;
 use crate::limits::ADMIN_EVENTS_MAX;
 use crate::status::events::Noted;
 
@@ -31,12 +31,13 @@ pub async fn events(
     State(admin): State<AdminState>,
     ApiQuery(query): ApiQuery<EventsQuery>,
 ) -> Result<Json<EventPage>, ApiError> {
-    let page = admin.edge.events.after(query.after, query.limit.unwrap_or(100).clamp(1, ADMIN_EVENTS_MAX));
+    let page =
+        admin.diagnostics.events.after(query.after, query.limit.unwrap_or(100).clamp(1, ADMIN_EVENTS_MAX));
     let translate = |event: Noted| Event {
         seq: event.seq,
         at_ms: event.at_ms,
         kind: event.kind.to_owned(),
-        node: event.node.map(|node| admin.edge.lookout.name(node)),
+        node: event.node.map(|node| admin.diagnostics.history.name(node)),
         group: event.group.map(|group| group.0),
         client_id: event.client_id,
         text: event.text,

@@ -8,11 +8,11 @@ use quorate_api::{ErrorBody, FigurePage, Figures, NodeFigures};
 use quorate_node::node::NodeStatus;
 use quorate_state::partition::Counts;
 
-use crate::admin::AdminState;
 use crate::admin::diagnosis::name_of;
 use crate::admin::error::ApiError;
+use crate::admin::state::AdminState;
 use crate::inbox::question::Question;
-use crate::status::events::unix_ms;
+use crate::process::clock::unix_ms;
 
 /// Rates, latencies and what is stored, by node and of all nodes that were heard of lately.
 #[utoipa::path(get, path = "/v1/figures", responses(
@@ -21,13 +21,15 @@ use crate::status::events::unix_ms;
 ))]
 pub async fn figures(State(admin): State<AdminState>) -> Result<Json<FigurePage>, ApiError> {
     let status = admin.ask(|answer| Question::Status { with_hash: false, answer }).await?;
-    let now = admin.edge.clock.now();
+    let now = admin.clock.now();
     let mut nodes =
         vec![NodeFigures { node: admin.node_name.to_string(), age_ms: 0, figures: own(&admin, &status) }];
-    nodes.extend(admin.edge.heard.lock().shown().into_iter().map(|(peer, at, figures)| NodeFigures {
-        node: name_of(&status, peer),
-        age_ms: u64::try_from(now.saturating_sub(at).as_millis()).unwrap_or(u64::MAX),
-        figures,
+    nodes.extend(admin.diagnostics.peer_figures.lock().shown().into_iter().map(|(peer, at, figures)| {
+        NodeFigures {
+            node: name_of(&status, peer),
+            age_ms: u64::try_from(now.saturating_sub(at).as_millis()).unwrap_or(u64::MAX),
+            figures,
+        }
     }));
     nodes.sort_by(|one, other| one.node.cmp(&other.node));
     let total = nodes.iter().map(|node| node.figures).fold(Figures::default(), sum);
@@ -40,7 +42,7 @@ fn own(admin: &AdminState, status: &NodeStatus) -> Figures {
     let led: Vec<&Counts> = led.filter_map(|group| group.counts.as_ref()).collect();
     let count =
         |figure: fn(&Counts) -> u64| led.iter().map(|counts| figure(counts)).fold(0, u64::saturating_add);
-    let connections = admin.edge.metrics.connections();
+    let connections = admin.metrics.connections();
     let offline = count(|counts| counts.sessions.saturating_sub(counts.online));
     let mut figures = Figures {
         connections,
@@ -49,7 +51,7 @@ fn own(admin: &AdminState, status: &NodeStatus) -> Figures {
         retained: count(|counts| counts.retained),
         ..Figures::default()
     };
-    if let Some((first, last)) = admin.edge.lookout.looks() {
+    if let Some((first, last)) = admin.diagnostics.history.samples() {
         let seconds = last.at.saturating_sub(first.at).as_secs_f64();
         let rates = first
             .traffic
@@ -66,7 +68,7 @@ fn own(admin: &AdminState, status: &NodeStatus) -> Figures {
         fields.into_iter().zip(rates).for_each(|(field, rate)| *field = rate);
     }
     (figures.publish_latency_p50_us, figures.publish_latency_p99_us) =
-        admin.edge.lookout.publish_latency_us();
+        admin.diagnostics.history.publish_latency_us();
     figures
 }
 

@@ -16,12 +16,12 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use crate::admin::error::ApiError;
-use crate::admin::{AdminState, NoAnswer};
-use crate::inbox::question::look;
-use crate::inquiry::local::{Names, names};
-use crate::inquiry::{Answer, Inquiry, Rows, SessionHolder, ask};
+use crate::admin::state::AdminState;
+use crate::inbox::question::{NoAnswer, look};
+use crate::inquiry::ask;
+use crate::inquiry::context::{InquiryContext, Names, names};
+use crate::inquiry::message::{Answer, Inquiry, Rows, SessionHolder};
 use crate::limits::{ADMIN_LEADER_PAUSE, ADMIN_PEER_TIMEOUT};
-use crate::worker::router::Edge;
 
 /// Where groups and nodes are, as far as this node knows.
 pub struct Places {
@@ -47,7 +47,7 @@ impl Places {
 
     /// As of now.
     pub async fn of(admin: &AdminState) -> Result<Places, NoAnswer> {
-        let (groups, names) = look(&admin.edge, |node, _| (node.places(), names(node))).await?;
+        let (groups, names) = look(&admin.inbox, |node, _| (node.places(), names(node))).await?;
         Ok(Places { groups, names })
     }
 
@@ -71,25 +71,25 @@ impl Places {
     }
 
     /// Who is asked about a group for a list: this node when it has a replica, else the leader, else any node with one.
-    fn reader(&self, place: &GroupPlace, edge: &Edge) -> Option<NodeId> {
+    fn reader(&self, place: &GroupPlace, context: &InquiryContext) -> Option<NodeId> {
         if place.here {
-            return Some(edge.node);
+            return Some(context.node);
         }
-        readers(place, edge).next()
+        readers(place, context).next()
     }
 }
 
 /// Nodes with a replica of a group that can be asked: its leader first, this one next.
-fn readers<'a>(place: &'a GroupPlace, edge: &'a Edge) -> impl Iterator<Item = NodeId> + 'a {
-    let connected = edge.links.as_ref().map(|links| links.connected()).unwrap_or_default();
-    let own = place.here.then_some(edge.node);
+fn readers<'a>(place: &'a GroupPlace, context: &'a InquiryContext) -> impl Iterator<Item = NodeId> + 'a {
+    let connected = context.links.as_ref().map(|links| links.connected()).unwrap_or_default();
+    let own = place.here.then_some(context.node);
     let all = place.leader.into_iter().chain(own).chain(place.replicas.iter().copied());
-    all.filter(move |node| connected.contains(node) || (*node == edge.node && place.here))
+    all.filter(move |node| connected.contains(node) || (*node == context.node && place.here))
 }
 
 /// Rows of sessions that their nodes know by group and number, with client identifiers; whether all of their partitions answered.
 pub async fn named<T>(
-    edge: &Arc<Edge>,
+    context: &Arc<InquiryContext>,
     places: &Places,
     rows: Vec<(u32, u64, T)>,
 ) -> (Vec<(String, T)>, bool) {
@@ -101,7 +101,7 @@ pub async fn named<T>(
     for (group, of_group) in groups {
         let sessions = of_group.iter().map(|(session, _)| (group, *session)).collect();
         let inquiry = Inquiry::ClientIds { sessions };
-        let Some(Answer::ClientIds(client_ids)) = ask_group(edge, places, GroupId(group), &inquiry).await
+        let Some(Answer::ClientIds(client_ids)) = ask_group(context, places, GroupId(group), &inquiry).await
         else {
             whole = false;
             continue;
@@ -114,7 +114,7 @@ pub async fn named<T>(
 
 /// Asks about groups, each node once about all of its own.
 pub async fn gather(
-    edge: &Arc<Edge>,
+    context: &Arc<InquiryContext>,
     places: &Places,
     groups: &[u32],
     inquiry: impl Fn(Vec<u32>) -> Inquiry,
@@ -122,14 +122,14 @@ pub async fn gather(
     let mut asked: BTreeMap<NodeId, Vec<u32>> = BTreeMap::new();
     let mut incomplete = Vec::new();
     for group in groups {
-        match places.place(GroupId(*group)).and_then(|place| places.reader(place, edge)) {
+        match places.place(GroupId(*group)).and_then(|place| places.reader(place, context)) {
             Some(node) => asked.entry(node).or_default().push(*group),
             None => incomplete.push(*group),
         }
     }
     let questions = asked.into_iter().map(|(node, groups)| (node, groups.clone(), inquiry(groups)));
     let mut answers = Vec::new();
-    for (groups, answer) in ask_all(edge, questions).await {
+    for (groups, answer) in ask_all(context, questions).await {
         match answer {
             Some(Answer::Busy | Answer::Unknown | Answer::NotHere) | None => incomplete.extend(groups),
             Some(answer) => answers.push(answer),
@@ -141,27 +141,32 @@ pub async fn gather(
 
 /// Asks nodes at the same time. What belongs to a question comes back with its answer, in no order.
 pub async fn ask_all<T: Send + 'static>(
-    edge: &Arc<Edge>,
+    context: &Arc<InquiryContext>,
     questions: impl Iterator<Item = (NodeId, T, Inquiry)>,
 ) -> Vec<(T, Option<Answer>)> {
     let mut asking = JoinSet::new();
     for (node, what, inquiry) in questions {
-        let edge = edge.clone();
-        asking.spawn(async move { (what, ask(&edge, node, inquiry).await) });
+        let context = context.clone();
+        asking.spawn(async move { (what, ask(&context, node, inquiry).await) });
     }
     asking.join_all().await
 }
 
 /// Asks one node about a group: its leader when it can be asked, else another one with a replica.
-pub async fn ask_group(edge: &Edge, places: &Places, group: GroupId, inquiry: &Inquiry) -> Option<Answer> {
+pub async fn ask_group(
+    context: &InquiryContext,
+    places: &Places,
+    group: GroupId,
+    inquiry: &Inquiry,
+) -> Option<Answer> {
     let place = places.place(group)?;
     let mut tried = Vec::new();
-    for node in readers(place, edge) {
+    for node in readers(place, context) {
         if tried.contains(&node) {
             continue;
         }
         tried.push(node);
-        match ask(edge, node, inquiry.clone()).await {
+        match ask(context, node, inquiry.clone()).await {
             Some(Answer::NotHere | Answer::Busy | Answer::Unknown) | None => {}
             Some(answer) => return Some(answer),
         }
@@ -171,15 +176,15 @@ pub async fn ask_group(edge: &Edge, places: &Places, group: GroupId, inquiry: &I
 
 /// Who holds the session of a client identifier, as the leader of its home partition says; waits for one to be elected.
 pub async fn holder(admin: &AdminState, client_id: &str) -> Result<Option<SessionHolder>, ApiError> {
-    let edge = &admin.edge;
-    let group = home_partition(client_id, edge.partitions);
+    let context = &admin.inquiry;
+    let group = home_partition(client_id, context.router.partitions);
     let end = Instant::now() + ADMIN_PEER_TIMEOUT;
     loop {
         let places = Places::of(admin).await?;
         let leader = places.place(group).and_then(|place| place.leader);
         if let Some(leader) = leader {
             let inquiry = Inquiry::Owner { client_id: client_id.to_owned() };
-            if let Some(Answer::Owner(holder)) = ask(edge, leader, inquiry).await {
+            if let Some(Answer::Owner(holder)) = ask(context, leader, inquiry).await {
                 return Ok(holder);
             }
         }

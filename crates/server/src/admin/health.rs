@@ -1,9 +1,6 @@
-//! `/livez`, `/readyz`, and `/readyz/{listener}`.
+//! `/livez`, `/readyz` and `/readyz/{listener}`.
 //!
-//! Owns: the verdicts. Does not: know the node; the clauses come from the worker.
-//! Invariants: ready exactly when every clause holds; a worker that does not answer is a failed clause.
-
-use std::time::Duration;
+//! Owns: the status codes. Does not: judge; `watch::health` does.
 
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -11,23 +8,9 @@ use axum::response::{IntoResponse, Json, Response};
 use quorate_api::{Clause, ErrorBody, Readiness};
 use serde::Deserialize;
 
-use crate::admin::AdminState;
 use crate::admin::error::{ApiError, ApiPath, ApiQuery};
+use crate::admin::state::AdminState;
 use crate::inbox::question::Question;
-use crate::limits::DISK_STALLED;
-use crate::status::headroom::Room;
-use crate::status::metrics::Metrics;
-use crate::watch::admission;
-use crate::worker::router::Edge;
-
-/// A worker that began no turn for this long is stuck, unless it waits for the disk.
-const STUCK: Duration = Duration::from_secs(10);
-
-/// For how long the worker has begun no turn, when that makes it stuck.
-pub fn stuck_for(edge: &Edge) -> Option<Duration> {
-    let silent = edge.worker_beat.silent_for();
-    (silent >= STUCK).then_some(silent)
-}
 
 /// Whether the process works at all: 200, or 503 when its worker is stuck.
 #[utoipa::path(get, path = "/livez", responses(
@@ -35,7 +18,7 @@ pub fn stuck_for(edge: &Edge) -> Option<Duration> {
     (status = 503, description = "The worker is stuck")
 ))]
 pub async fn livez(State(state): State<AdminState>) -> Response {
-    let Some(silent) = stuck_for(&state.edge) else { return "ok\n".into_response() };
+    let Some(silent) = state.health.stuck_for() else { return "ok\n".into_response() };
     (StatusCode::SERVICE_UNAVAILABLE, format!("the worker began no turn for {} s\n", silent.as_secs()))
         .into_response()
 }
@@ -73,7 +56,7 @@ pub async fn readyz_listener(
     State(state): State<AdminState>,
     ApiPath(name): ApiPath<String>,
 ) -> Result<Response, ApiError> {
-    let listeners = &state.edge.listeners;
+    let listeners = &state.health.listeners;
     let Some(listener) = listeners.iter().find(|listener| listener.name == name) else {
         let known: Vec<&str> = listeners.iter().map(|listener| listener.name.as_str()).collect();
         let message = format!("this node has no listener {name:?}");
@@ -82,7 +65,7 @@ pub async fn readyz_listener(
     };
     let mut all = vec![match listener.is_listening() {
         true => Clause::met("listening"),
-        false => match admission::shut(&state.edge) {
+        false => match state.health.shut() {
             Some(shut) => Clause::failed("listening", format!("the listener is shut: {shut}")),
             None => Clause::failed("listening", "the listener is not open"),
         },
@@ -98,62 +81,7 @@ pub async fn readyz_listener(
 
 /// Whether the node is ready now.
 pub async fn readiness(state: &AdminState) -> Readiness {
-    judge(&state.edge, state.ask(Question::Readiness).await.ok())
-}
-
-/// All clauses: those of the worker, unless it did not answer, and of the process. The only place where they are put together.
-pub fn judge(edge: &Edge, answered: Option<Vec<quorate_node::node::Clause>>) -> Readiness {
-    let mut clauses = Vec::new();
-    match answered {
-        Some(answered) => {
-            clauses.push(Clause::met("worker"));
-            clauses.extend(answered.into_iter().map(|clause| match clause.ok {
-                true => Clause::met(clause.name),
-                false => Clause::failed(clause.name, clause.reason),
-            }));
-        }
-        None if edge.worker_beat.waits_for_disk() => {
-            clauses.push(Clause::failed("worker", "the node's worker waits for its disk"));
-        }
-        None => clauses.push(Clause::failed("worker", "the node's worker does not answer in time")),
-    }
-    clauses.push(match edge.apart.trouble() {
-        None => Clause::met("cluster"),
-        Some(reason) => Clause::failed("cluster", reason),
-    });
-    clauses.push(match disk_trouble(&edge.metrics, &edge.room) {
-        None => Clause::met("disk"),
-        Some(reason) => Clause::failed("disk", reason),
-    });
-    clauses.push(match edge.memory.trouble() {
-        None => Clause::met("memory"),
-        Some(reason) => Clause::failed("memory", reason),
-    });
-    let shut = admission::shut(edge);
-    let trouble: Vec<String> = edge.listeners.iter().filter_map(|listener| listener.trouble(shut)).collect();
-    clauses.push(match trouble.is_empty() {
-        true => Clause::met("listeners"),
-        false => Clause::failed("listeners", trouble.join("; ")),
-    });
-    clauses.push(match edge.departure.borrow().is_stop() {
-        false => Clause::met("running"),
-        true => Clause::failed("running", "the node is stopping"),
-    });
-    Readiness::of(clauses)
-}
-
-/// Why nothing can be made durable here now; `None` when the log was written and synced, and does not wait.
-fn disk_trouble(metrics: &Metrics, room: &Room) -> Option<String> {
-    let underway = metrics.sync_underway().filter(|taken| *taken >= DISK_STALLED);
-    if metrics.log_waits_for_space.value() > 0 {
-        Some("the disk is full: nothing is acknowledged until there is room".to_owned())
-    } else if let Some(taken) = underway {
-        Some(format!("a write to the log has been underway for {:.1} s", taken.as_secs_f64()))
-    } else if metrics.log_fsync_time.counts().is_empty() {
-        Some("nothing has been written and synced since the start".to_owned())
-    } else {
-        room.disk_trouble()
-    }
+    state.health.judge(state.ask(Question::Readiness).await.ok())
 }
 
 fn respond(readiness: Readiness, asked: &Asked) -> Response {
@@ -169,31 +97,6 @@ fn respond(readiness: Readiness, asked: &Asked) -> Response {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::limits::DISK_FREE_BYTES_MIN;
-
-    #[test]
-    fn disk_is_ready_once_something_was_synced_and_while_nothing_waits() {
-        let metrics = Metrics::default();
-        let room = Room::default();
-        let trouble = |metrics: &Metrics| disk_trouble(metrics, &room).unwrap_or_default();
-        assert!(trouble(&metrics).contains("since the start"));
-        metrics.log_fsync_time.observe(Duration::from_millis(1));
-        assert_eq!(disk_trouble(&metrics, &room), None);
-        let now = std::time::Instant::now();
-        metrics.note_sync(Some(now));
-        assert_eq!(disk_trouble(&metrics, &room), None, "it has just begun");
-        if let Some(long_ago) = now.checked_sub(DISK_STALLED) {
-            metrics.note_sync(Some(long_ago));
-            assert!(trouble(&metrics).contains("underway"));
-        }
-        metrics.log_waits_for_space.set(1);
-        assert!(trouble(&metrics).contains("full"));
-        metrics.log_waits_for_space.set(0);
-        metrics.note_sync(None);
-        assert_eq!(disk_trouble(&metrics, &room), None);
-        room.note_disk(DISK_FREE_BYTES_MIN - 1);
-        assert!(trouble(&metrics).contains("MiB"), "{}", trouble(&metrics));
-    }
 
     #[tokio::test]
     async fn readiness_body_names_every_clause_and_the_status_follows() {

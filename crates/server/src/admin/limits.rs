@@ -13,8 +13,8 @@ use quorate_api::limits::SessionLimits as ApiLimits;
 use quorate_node::node::Operation;
 use quorate_state::SessionLimits;
 
-use crate::admin::AdminState;
 use crate::admin::error::{ApiError, ApiJson};
+use crate::admin::state::AdminState;
 use crate::disk::founding::{Settings, overflow_name};
 
 /// Keys of `[limits]` in the configuration that are to change, with values as they are written there.
@@ -25,7 +25,7 @@ type Changes = BTreeMap<String, serde_json::Value>;
     (status = 200, description = "Limits in force", body = ApiLimits)
 ))]
 pub async fn limits(State(admin): State<AdminState>) -> Json<ApiLimits> {
-    Json(translate(*admin.edge.limits.lock()))
+    Json(translate(*admin.client_settings.limits.lock()))
 }
 
 /// Changes limits of each session, in the whole cluster, or with `dry_run` only says what they would be. What queues have beyond them is dropped, and sessions whose time is over by
@@ -43,7 +43,7 @@ pub async fn set_limits(
     State(admin): State<AdminState>,
     ApiJson(mut changes): ApiJson<Changes>,
 ) -> Result<Json<ApiLimits>, ApiError> {
-    let in_force = *admin.edge.limits.lock();
+    let in_force = *admin.client_settings.limits.lock();
     let dry_run = is_dry_run(&mut changes)?;
     let wanted = changed(in_force, &changes)?;
     if dry_run {

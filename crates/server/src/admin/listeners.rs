@@ -6,14 +6,14 @@ use axum::extract::State;
 use axum::response::Json;
 use quorate_api::listeners::{ListenerAddress, ListenerList};
 
-use crate::admin::AdminState;
+use crate::admin::state::AdminState;
 
 /// The listeners for clients, with the ports that the system chose.
 #[utoipa::path(get, path = "/v1/listeners", responses(
     (status = 200, description = "The listeners of this node", body = ListenerList)
 ))]
 pub async fn listeners(State(admin): State<AdminState>) -> Json<ListenerList> {
-    let listeners = admin.edge.listeners.iter().map(|listener| ListenerAddress {
+    let listeners = admin.health.listeners.iter().map(|listener| ListenerAddress {
         name: listener.name.clone(),
         kind: listener.kind.name().to_owned(),
         address: listener.address.to_string(),

@@ -16,9 +16,9 @@ use quorate_state::NodeId;
 use quorate_state::command::Removal as Wanted;
 use quorate_state::control::{MemberState, Move, NodeStatus as Status};
 
-use crate::admin::AdminState;
 use crate::admin::duty::{known, name_of};
 use crate::admin::error::{ApiError, ApiJson, ApiPath};
+use crate::admin::state::AdminState;
 
 /// Members, their replicas, and what is on the way.
 #[utoipa::path(get, path = "/v1/cluster/membership", responses(

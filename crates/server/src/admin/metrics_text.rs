@@ -12,7 +12,8 @@ use quorate_node::node::{GroupStatus, NodeStatus};
 use quorate_state::control::NodeStatus as Membership;
 use quorate_state::partition::Counts;
 
-use crate::admin::{AdminState, health};
+use crate::admin::health;
+use crate::admin::state::AdminState;
 use crate::inbox::question::Question;
 use crate::status::metrics::Text;
 use crate::status::metrics::catalog::{self, Metric};
@@ -20,13 +21,13 @@ use crate::status::metrics::catalog::{self, Metric};
 /// Counters and figures in the text format of Prometheus.
 #[utoipa::path(get, path = "/metrics", responses((status = 200, description = "Prometheus text", body = String)))]
 pub async fn metrics(State(state): State<AdminState>) -> Response {
-    let mut text = Text(state.edge.metrics.render());
+    let mut text = Text(state.metrics.render());
     let answered = state.ask(|answer| Question::Status { with_hash: false, answer }).await;
     let readiness = health::readiness(&state).await;
     let clauses = readiness.clauses.iter();
     text.by(&catalog::READY_CLAUSE, clauses.map(|clause| (clause.name.as_str(), u64::from(clause.ok))));
     text.value(&catalog::READY, u64::from(readiness.ready));
-    let id = state.edge.node.0.to_string();
+    let id = state.node.0.to_string();
     text.head(&catalog::NODE_INFO);
     text.sample(&catalog::NODE_INFO, &[&state.cluster_name, &state.node_name, &id, &state.zone], 1);
     text.value(&catalog::WORKER_ANSWERS, u64::from(answered.is_ok()));

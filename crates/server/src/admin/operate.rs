@@ -11,8 +11,8 @@ use axum::response::{IntoResponse, Json, Response};
 use quorate_api::{ErrorBody, ErrorDetail, LogLevel, LogLevelChange, Reload};
 use quorate_config::log_filter::FILTER_HINT;
 
-use crate::admin::AdminState;
 use crate::admin::error::{ApiError, ApiJson};
+use crate::admin::state::AdminState;
 use crate::limits::{LOG_FILTER_BYTES_MAX, LOG_LEVEL_SECONDS_MAX};
 use crate::process::logging::LogLevelError;
 use crate::status::events::NodeEvent;
@@ -27,7 +27,7 @@ pub async fn log_level(State(admin): State<AdminState>) -> Json<LogLevel> {
 
 fn level(admin: &AdminState) -> LogLevel {
     let (filter, until) = admin.log.now();
-    let left = until.map(|until| until.saturating_sub(admin.edge.clock.now()));
+    let left = until.map(|until| until.saturating_sub(admin.clock.now()));
     LogLevel {
         filter,
         seconds: left.map(|left| left.as_millis().div_ceil(1000)).and_then(|s| s.try_into().ok()),
@@ -53,7 +53,7 @@ pub async fn set_log_level(
         let hint = "leave it out for a change that lasts until the next one or the next start";
         return Err(ApiError::bad_request("seconds_invalid", message, hint));
     }
-    let until = change.seconds.map(|seconds| admin.edge.clock.now() + Duration::from_secs(seconds));
+    let until = change.seconds.map(|seconds| admin.clock.now() + Duration::from_secs(seconds));
     admin.log.change(&change.filter, until).map_err(|error| match &error {
         LogLevelError::Filter { .. } => {
             ApiError::bad_request("filter_invalid", error.to_string(), FILTER_HINT)
@@ -67,7 +67,7 @@ pub async fn set_log_level(
         seconds = change.seconds,
         "another filter for the log is in force"
     );
-    admin.edge.events.note(&NodeEvent::LogLevelChanged(change.filter));
+    admin.diagnostics.events.note(&NodeEvent::LogLevelChanged(change.filter));
     Ok(Json(level(&admin)))
 }
 

@@ -10,10 +10,10 @@ use axum::extract::State;
 use quorate_api::{ErrorBody, LongestQueues, QueueLength, SlowConsumer, SlowConsumers};
 use serde::Deserialize;
 
-use crate::admin::AdminState;
 use crate::admin::error::{ApiError, ApiQuery};
 use crate::admin::gather::{Gathered, Places, ask_all, gather, named};
-use crate::inquiry::{Answer, Inquiry};
+use crate::admin::state::AdminState;
+use crate::inquiry::message::{Answer, Inquiry};
 use crate::limits::ADMIN_TOP_MAX;
 
 /// How many.
@@ -71,7 +71,7 @@ pub async fn queues(
     let top = query.top();
     let places = Places::of(&admin).await?;
     let groups = places.all();
-    let found = gather(&admin.edge, &places, &groups, |groups| Inquiry::Queues {
+    let found = gather(&admin.inquiry, &places, &groups, |groups| Inquiry::Queues {
         groups,
         prefix: query.prefix(),
         by_bytes: query.by == By::Bytes,
@@ -112,7 +112,7 @@ pub async fn slow_consumers(
     let top = query.top();
     let places = Places::of(&admin).await?;
     let groups = places.all();
-    let sessions = gather(&admin.edge, &places, &groups, |groups| Inquiry::SlowSessions {
+    let sessions = gather(&admin.inquiry, &places, &groups, |groups| Inquiry::SlowSessions {
         groups,
         prefix: query.prefix(),
         top,
@@ -142,7 +142,7 @@ async fn transient_consumers(admin: &AdminState, places: &Places, top: usize) ->
     let nodes = places.names.keys().map(|node| (*node, (), Inquiry::SlowConnections { top }));
     let mut found = Vec::new();
     let mut whole = true;
-    for ((), answer) in ask_all(&admin.edge, nodes).await {
+    for ((), answer) in ask_all(&admin.inquiry, nodes).await {
         match answer {
             Some(Answer::SlowConnections(rows)) => found.extend(rows),
             _ => whole = false,
@@ -150,7 +150,7 @@ async fn transient_consumers(admin: &AdminState, places: &Places, top: usize) ->
     }
     found.sort_by_key(|(_, _, consumer)| Reverse((consumer.queued, consumer.dropped)));
     found.truncate(top);
-    let (rows, all_named) = named(&admin.edge, places, found).await;
+    let (rows, all_named) = named(&admin.inquiry, places, found).await;
     let consumers = rows.into_iter().map(|(client_id, consumer)| SlowConsumer { client_id, ..consumer });
     (consumers.collect(), whole && all_named)
 }

@@ -1,6 +1,6 @@
 //! Reading the configuration again while the node runs: on SIGHUP and on request, by the same road.
 //!
-//! Owns: which keys count at once ([`LiveSettings`]), which at the next start, and which never again; the order of a
+//! Owns: which keys count at once (`LiveSettings`), which at the next start, and which never again; the order of a
 //! reload. Does not: parse, watch files; listeners look after changed certificates by themselves.
 //! Invariants: everything is read and checked before anything changes, and from then on nothing can fail: a
 //! configuration counts whole, or not at all. A key that needs a restart keeps its old value until then, everywhere. One
@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use quorate_config::{Config, ListenerSettings};
+use quorate_config::Config;
 use quorate_node::client::ClientConfig;
 
 use crate::admin::guard::{Guard, Rules};
@@ -22,28 +22,14 @@ use crate::net::listener_tls::ListenerTls;
 use crate::net::tls::PeerTls;
 use crate::peers::certificates::PeerCertificates;
 use crate::process::logging::LogLevel;
-use crate::process::memory_budget::Shares;
+use crate::process::memory_budget::MemoryBudget;
+use crate::status::diagnostics::Diagnostics;
 use crate::status::events::NodeEvent;
-use crate::worker::client_settings::client_config;
-use crate::worker::router::Edge;
+use crate::status::metrics::Metrics;
+use crate::status::resources::Resources;
+use crate::worker::client_settings::{ClientSettings, LiveListener, client_config};
 
 pub use difference::Difference;
-
-/// What listeners and the connections that come to them go by.
-pub struct LiveSettings {
-    /// What holds for all client connections.
-    pub client_config: Arc<ClientConfig>,
-    /// Listeners that may have changed, by their names.
-    pub listeners: Vec<LiveListener>,
-}
-
-/// A listener's part.
-pub struct LiveListener {
-    /// Its settings.
-    pub settings: ListenerSettings,
-    /// Certificates that were just read.
-    pub tls: Option<ListenerTls>,
-}
 
 /// What a reload came to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -58,6 +44,18 @@ pub struct Outcome {
     pub errors: Vec<String>,
 }
 
+/// The parts of the node that a reload changes or reports to.
+pub struct ReloadTargets {
+    /// Settings for new client connections.
+    pub client_settings: Arc<ClientSettings>,
+    /// Free memory, disk space and file descriptors.
+    pub resources: Arc<Resources>,
+    /// Counters.
+    pub metrics: Arc<Metrics>,
+    /// Records kept for operators.
+    pub diagnostics: Arc<Diagnostics>,
+}
+
 /// Reads the configuration again.
 pub struct Reloader {
     file: Option<PathBuf>,
@@ -66,8 +64,8 @@ pub struct Reloader {
     current: Mutex<Config>,
     guard: Arc<Guard>,
     log: Arc<LogLevel>,
-    edge: Arc<Edge>,
-    shares: Shares,
+    targets: ReloadTargets,
+    budget: MemoryBudget,
     /// Of the links between nodes; `None` for a node without.
     peer: Option<Arc<PeerCertificates>>,
 }
@@ -90,10 +88,10 @@ impl Reloader {
         founded: Settings,
         guard: Arc<Guard>,
         log: Arc<LogLevel>,
-        edge: Arc<Edge>,
-        shares: Shares,
+        targets: ReloadTargets,
+        budget: MemoryBudget,
     ) -> Reloader {
-        Reloader { file, founded, current: Mutex::new(current), guard, log, edge, shares, peer: None }
+        Reloader { file, founded, current: Mutex::new(current), guard, log, targets, budget, peer: None }
     }
 
     /// The same with the certificate of the links between nodes.
@@ -115,12 +113,12 @@ impl Reloader {
         if outcome.errors.is_empty() {
             let (applied, needs_restart) = (outcome.applied.join(" "), outcome.needs_restart.join(" "));
             tracing::info!(applied, needs_restart, "the configuration was read again");
-            self.edge.events.note(&NodeEvent::ConfigurationApplied(outcome.applied.clone()));
+            self.targets.diagnostics.events.note(&NodeEvent::ConfigurationApplied(outcome.applied.clone()));
         } else {
             for error in &outcome.errors {
                 tracing::warn!(error, "the configuration was read again and refused: nothing has changed");
             }
-            self.edge.events.note(&NodeEvent::ConfigurationRefused(outcome.errors.join("; ")));
+            self.targets.diagnostics.events.note(&NodeEvent::ConfigurationRefused(outcome.errors.join("; ")));
         }
         outcome
     }
@@ -144,8 +142,9 @@ impl Reloader {
                     listeners.push(LiveListener { settings: settings.clone(), tls });
                 }
                 Err(error) => {
-                    self.edge.metrics.certificates_kept.add(1);
-                    self.edge
+                    self.targets.metrics.certificates_kept.add(1);
+                    self.targets
+                        .diagnostics
                         .events
                         .note(&NodeEvent::CertificatesKept(settings.name.clone(), error.to_string()));
                     tracing::warn!(listener = settings.name, %error, "the old certificates stay in force: correct the files");
@@ -156,7 +155,7 @@ impl Reloader {
         let peer = match self.peer.as_ref().map(|peer| peer.read()).transpose() {
             Ok(peer) => peer,
             Err(error) => {
-                self.edge.metrics.certificates_kept.add(1);
+                self.targets.metrics.certificates_kept.add(1);
                 errors.push(format!("the certificate of the links between nodes, in [peer]: {error}"));
                 None
             }
@@ -175,7 +174,7 @@ impl Reloader {
                 return Err(errors);
             }
         };
-        let client_config = client_config(&config, &self.founded, self.shares);
+        let client_config = client_config(&config, &self.founded, self.budget);
         Ok(Prepared { config, difference, rules, client_config, listeners, peer })
     }
 
@@ -189,10 +188,10 @@ impl Reloader {
         }
         self.guard.replace(rules);
         if let (Some(files), Some(tls)) = (&self.peer, peer) {
-            files.put(tls, &self.edge);
+            files.put(tls, &self.targets.metrics);
         }
-        self.edge.go_by(&client_config, listeners);
-        self.edge.room.limit_disk(config.storage.disk_soft_bytes);
+        self.targets.client_settings.replace(&client_config, listeners);
+        self.targets.resources.headroom.limit_disk(config.storage.disk_soft_bytes);
         *current = config;
         let Difference { applied, needs_restart, without_effect } = difference;
         Outcome { applied, needs_restart, without_effect, errors: Vec::new() }

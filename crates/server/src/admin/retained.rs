@@ -15,11 +15,11 @@ use quorate_node::routing::retained_partition;
 use quorate_state::GroupId;
 use serde::Deserialize;
 
-use crate::admin::AdminState;
 use crate::admin::error::{ApiError, ApiQuery};
 use crate::admin::gather::{Gathered, Places, ask_group, gather, merge, no_leader};
 use crate::admin::sessions::{operate, operate_all, page_rows};
-use crate::inquiry::{Answer, Inquiry, Rows};
+use crate::admin::state::AdminState;
+use crate::inquiry::message::{Answer, Inquiry, Rows};
 
 /// Which page, and which topics.
 #[derive(Debug, Default, Deserialize, utoipa::IntoParams)]
@@ -62,9 +62,9 @@ async fn page(admin: &AdminState, query: PageQuery) -> Result<RetainedPage, ApiE
     let groups = if filter.has_wildcard() {
         places.all()
     } else {
-        vec![retained_partition(filter.as_str(), admin.edge.partitions).0]
+        vec![retained_partition(filter.as_str(), admin.router.partitions).0]
     };
-    let found = gather(&admin.edge, &places, &groups, |groups| Inquiry::Retained {
+    let found = gather(&admin.inquiry, &places, &groups, |groups| Inquiry::Retained {
         groups,
         filter: filter.as_str().to_owned(),
         after: after.as_ref().map(|after| after.as_str().to_owned()),
@@ -151,14 +151,14 @@ pub async fn delete(
 }
 
 fn home(admin: &AdminState, topic: &TopicName) -> GroupId {
-    retained_partition(topic.as_str(), admin.edge.partitions)
+    retained_partition(topic.as_str(), admin.router.partitions)
 }
 
 async fn find(admin: &AdminState, topic: &TopicName) -> Result<Option<RetainedMessage>, ApiError> {
     let places = Places::of(admin).await?;
     let group = home(admin, topic);
     let inquiry = Inquiry::RetainedMessage { topic: topic.as_str().to_owned() };
-    match ask_group(&admin.edge, &places, group, &inquiry).await {
+    match ask_group(&admin.inquiry, &places, group, &inquiry).await {
         Some(Answer::RetainedMessage(message)) => Ok(message),
         _ => Err(no_leader(group)),
     }

@@ -1,7 +1,7 @@
 //! `/v1/sessions`: a page of sessions; one session explained, kicked or purged.
 //!
-//! Owns: the translation of what a replica says into the API's types, and who is asked when there is no replica here.
-//! Does not: judge; see `session_findings`. List; see `inquiry::local`.
+//! Owns: the routes, and which node is asked when there is no replica here.
+//! Does not: read or judge a session; `inquiry` does.
 //! Invariants: an explanation is of one replica, and says of which and up to which log index; a purge is answered when it is
 //! durable. Limits: `ADMIN_PAGE_ROWS_MAX`, `ADMIN_SUBSCRIPTIONS_MAX`.
 
@@ -11,29 +11,23 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Json, Response};
 use quorate_api::{
-    DroppedCount, ErrorBody, InflightState, Kicked, OldestMessage, Purged, PurgedPage, QueueState,
-    SessionExplanation, SessionNode, SessionOwner, SessionPage, SessionState, SessionSummary,
-    SubscriptionState,
+    ErrorBody, Kicked, Purged, PurgedPage, SessionExplanation, SessionNode, SessionPage, SessionSummary,
 };
 use quorate_codec::Text;
-use quorate_node::node::{NodeStatus, Operation, ReplicaView, SessionView};
+use quorate_node::node::{NodeStatus, Operation, SessionView};
 use quorate_node::routing::home_partition;
-use quorate_state::command::SessionExpiry;
-use quorate_state::{GroupId, InflightDetail, NO_SESSION, NodeId, SessionDetail, Timestamp};
+use quorate_state::{GroupId, NO_SESSION, NodeId};
 use serde::Deserialize;
 
 use crate::admin::error::{ApiError, ApiJson, ApiPath, ApiQuery};
 use crate::admin::gather::{Gathered, Places, ask_group, gather, holder, merge};
-use crate::admin::{AdminState, NoAnswer};
-use crate::disk::founding::overflow_name;
+use crate::admin::state::AdminState;
 use crate::inbox::operations::OperationError;
-use crate::inbox::question::{Question, ask_edge};
-use crate::inquiry::session_findings::{self, findings};
-use crate::inquiry::{Answer, Inquiry, Rows, SessionHolder, SessionsWanted, ask};
-use crate::limits::{ADMIN_PAGE_ROWS, ADMIN_PAGE_ROWS_MAX, ADMIN_SUBSCRIPTIONS_MAX};
-use crate::status::disconnects;
-use crate::status::metrics::reason_name;
-use crate::worker::router::Edge;
+use crate::inquiry::context::InquiryContext;
+use crate::inquiry::message::{Answer, Inquiry, Rows, SessionHolder, SessionsWanted};
+use crate::inquiry::session::{explain_here, node_of};
+use crate::inquiry::{ask, disconnects, session_findings};
+use crate::limits::{ADMIN_PAGE_ROWS, ADMIN_PAGE_ROWS_MAX};
 
 /// Which page, and which sessions.
 #[derive(Debug, Default, Deserialize, utoipa::IntoParams)]
@@ -89,7 +83,7 @@ async fn page(admin: &AdminState, query: PageQuery) -> Result<SessionPage, ApiEr
         node,
     };
     let groups = places.all();
-    let found = gather(&admin.edge, &places, &groups, |groups| Inquiry::Sessions {
+    let found = gather(&admin.inquiry, &places, &groups, |groups| Inquiry::Sessions {
         groups,
         filter: filter.clone(),
         after: query.after.clone(),
@@ -141,8 +135,7 @@ pub async fn purge_page(
 
 /// Has partitions carry out many operations; for how many there was anything to do.
 pub async fn operate_all(admin: &AdminState, operations: Vec<Operation>) -> Result<u64, ApiError> {
-    let edge = &admin.edge;
-    let each = edge.operations.carry_out_each(&edge.inbox, operations).await.map_err(not_done)?;
+    let each = admin.operations.carry_out_each(&admin.inbox, operations).await.map_err(not_done)?;
     let mut done = 0;
     for outcome in each {
         match outcome {
@@ -203,45 +196,34 @@ pub async fn explain(
     State(admin): State<AdminState>,
     ApiPath(client_id): ApiPath<String>,
 ) -> Result<Response, ApiError> {
-    let (view, status, explanation) = explain_here(&admin.edge, client_id.clone()).await?;
+    let (view, status, explanation) = explain_here(&admin.inquiry, client_id.clone()).await?;
     if let Some(explanation) = explanation {
-        return Ok(Json(with_ends(&admin.edge, explanation).await).into_response());
+        return Ok(Json(with_ends(&admin.inquiry, explanation).await).into_response());
     }
     let places = Places::of(&admin).await?;
     let inquiry = Inquiry::Explain { client_id: client_id.clone() };
-    match ask_group(&admin.edge, &places, view.partition, &inquiry).await {
+    match ask_group(&admin.inquiry, &places, view.partition, &inquiry).await {
         Some(Answer::Explanation(explanation)) => {
-            Ok(Json(with_ends(&admin.edge, *explanation).await).into_response())
+            Ok(Json(with_ends(&admin.inquiry, *explanation).await).into_response())
         }
         _ => Ok(elsewhere(&status, &client_id, &view)),
     }
 }
 
 /// Adds how connections of the client ended lately, on any node: whoever asks why it gets nothing wants to know.
-async fn with_ends(edge: &Edge, mut explanation: SessionExplanation) -> SessionExplanation {
-    let ends = disconnects::of_cluster(edge, &explanation.client_id).await;
-    let ends: Vec<_> = ends.into_iter().map(|(node, end)| (edge.lookout.name(node), end)).collect();
+async fn with_ends(context: &InquiryContext, mut explanation: SessionExplanation) -> SessionExplanation {
+    let ends = disconnects::of_cluster(context, &explanation.client_id).await;
+    let ends: Vec<_> =
+        ends.into_iter().map(|(node, end)| (context.diagnostics.history.name(node), end)).collect();
     explanation.findings.extend(session_findings::of_ends(&ends));
     if let Some(owner) = explanation.session.as_ref().and_then(|session| session.owner.as_ref()) {
         let inquiry = Inquiry::Ends { client_id: explanation.client_id.clone() };
-        if let Some(Answer::Ends(_, Some(held))) = ask(edge, NodeId(owner.node.id), inquiry).await {
+        if let Some(Answer::Ends(_, Some(held))) = ask(context, NodeId(owner.node.id), inquiry).await {
             let finding = session_findings::of_held(&owner.node.name, &held);
             explanation.findings.insert(0, finding);
         }
     }
     explanation
-}
-
-/// What is known here of a client identifier; the explanation when there is a replica of its home partition.
-pub async fn explain_here(
-    edge: &Edge,
-    client_id: String,
-) -> Result<(SessionView, NodeStatus, Option<SessionExplanation>), NoAnswer> {
-    let asked = client_id.clone();
-    let view = ask_edge(edge, |answer| Question::Session { client_id: asked, answer }).await?;
-    let status = ask_edge(edge, |answer| Question::Status { with_hash: false, answer }).await?;
-    let explained = view.replica.as_ref().map(|replica| explanation(&status, client_id, &view, replica));
-    Ok((view, status, explained))
 }
 
 /// Closes the connection that holds a session, with DISCONNECT 0x98 (Administrative action) for MQTT 5. The session stays
@@ -300,7 +282,7 @@ enum KickReason {
 
 /// Has the node of a connection close it; `None` when it does not answer.
 async fn close(admin: &AdminState, (node, incarnation, conn): (u64, u64, u64)) -> Option<bool> {
-    match ask(&admin.edge, NodeId(node), Inquiry::Close { incarnation, conn }).await {
+    match ask(&admin.inquiry, NodeId(node), Inquiry::Close { incarnation, conn }).await {
         Some(Answer::Closed(found)) => Some(found),
         _ => None,
     }
@@ -330,7 +312,7 @@ pub async fn purge(
         let message = format!("{client_id:?} is no client identifier");
         ApiError::bad_request("client_id_invalid", message, "it has at most 65,535 bytes and no U+0000")
     })?;
-    let group = home_partition(&client_id, admin.edge.partitions);
+    let group = home_partition(&client_id, admin.router.partitions);
     // Whether it can be found changes nothing: the partition has the connection closed too, and says whether there was one.
     let known = holder(&admin, &client_id).await?;
     let existed = operate(&admin, Operation::Purge(parsed), group).await?;
@@ -344,8 +326,7 @@ pub async fn purge(
 
 /// Has a partition carry out an operation; whether there was anything to do.
 pub async fn operate(admin: &AdminState, operation: Operation, group: GroupId) -> Result<bool, ApiError> {
-    let edge = &admin.edge;
-    match edge.operations.carry_out(&edge.inbox, operation).await {
+    match admin.operations.carry_out(&admin.inbox, operation).await {
         Ok(()) => Ok(true),
         Err(OperationError::Refused(why)) if why == NO_SESSION => Ok(false),
         Err(OperationError::Refused(why)) => Err(ApiError::conflict(
@@ -399,114 +380,15 @@ fn percent_encoded(text: &str) -> String {
     encoded
 }
 
-fn explanation(
-    status: &NodeStatus,
-    client_id: String,
-    view: &SessionView,
-    replica: &ReplicaView,
-) -> SessionExplanation {
-    let mut explanation = SessionExplanation {
-        client_id,
-        partition: view.partition.0,
-        leader: view.leader.map(|leader| node_of(status, leader)),
-        read_from: node_of(status, status.id),
-        leading: replica.leading,
-        applied: replica.applied.0,
-        committed: replica.committed.0,
-        session: replica.session.as_ref().map(|session| state(status, session, replica.now)),
-        findings: Vec::new(),
-    };
-    explanation.findings = findings(&explanation);
-    explanation
-}
-
 fn this_node(admin: &AdminState) -> SessionNode {
-    SessionNode { id: admin.edge.node.0, name: admin.node_name.to_string(), admin: None }
-}
-
-fn node_of(status: &NodeStatus, node: NodeId) -> SessionNode {
-    let record = status.nodes.iter().map(|(record, _)| record).find(|record| record.id == node);
-    let text = |text: &Text| text.as_str().to_owned();
-    SessionNode {
-        id: node.0,
-        name: record.map(|record| text(&record.name)).unwrap_or_default(),
-        admin: record.map(|record| text(&record.admin)).filter(|admin| !admin.is_empty()),
-    }
-}
-
-fn state(status: &NodeStatus, detail: &SessionDetail, now: Timestamp) -> SessionState {
-    let info = &detail.info;
-    let seconds = |from: Timestamp, to: Timestamp| to.0.saturating_sub(from.0) / 1000;
-    let subscriptions = detail.subscriptions.iter().take(ADMIN_SUBSCRIPTIONS_MAX);
-    SessionState {
-        session: info.session.0,
-        epoch: info.epoch.0,
-        principal: info.principal.as_str().to_owned(),
-        durable: info.durable,
-        owner: info.owner.map(|owner| SessionOwner {
-            node: node_of(status, owner.node),
-            incarnation: owner.incarnation.0,
-            connection: owner.conn.0,
-        }),
-        offline_s: info.offline_since.map(|since| seconds(since, now)),
-        expiry_s: match info.expiry {
-            SessionExpiry::AtClose => Some(0),
-            SessionExpiry::After(expiry_s) => Some(expiry_s),
-            SessionExpiry::Never => None,
-        },
-        ends_in_s: detail.ends.map(|end| seconds(now, end)),
-        subscription_count: detail.subscriptions.len() as u64,
-        subscriptions: subscriptions
-            .map(|subscription| SubscriptionState {
-                filter: subscription.filter.as_str().to_owned(),
-                qos: subscription.options.qos as u8,
-                no_local: subscription.options.no_local,
-                identifier: subscription.identifier,
-            })
-            .collect(),
-        queue: QueueState {
-            messages: info.queued_messages,
-            bytes: info.queued_bytes,
-            messages_max: detail.queue_messages_max,
-            bytes_max: detail.queue_bytes_max,
-            overflow: overflow_name(detail.overflow).to_owned(),
-        },
-        inflight: inflight(&detail.inflight, detail.window, detail.receive_max),
-        inbound: detail.inbound as u64,
-        dropped: detail
-            .dropped
-            .iter()
-            .map(|(reason, count)| DroppedCount { reason: reason_name(*reason).to_owned(), count: *count })
-            .collect(),
-        refused: detail.refused,
-    }
-}
-
-fn inflight(inflight: &InflightDetail, window: u16, receive_max: u16) -> InflightState {
-    InflightState {
-        sent: inflight.sent,
-        held: inflight.held,
-        window,
-        receive_max,
-        sent_bytes: inflight.sent_bytes,
-        sent_bytes_max: inflight.sent_bytes_max,
-        awaiting_puback: inflight.awaiting_puback,
-        awaiting_pubrec: inflight.awaiting_pubrec,
-        awaiting_pubcomp: inflight.awaiting_pubcomp,
-        oldest: inflight.oldest.map(|oldest| OldestMessage {
-            packet_id: oldest.packet_id.get(),
-            qos: oldest.qos as u8,
-            entry: oldest.entry.map(|index| index.0),
-            sent_before: oldest.sent_before,
-        }),
-    }
+    SessionNode { id: admin.node.0, name: admin.node_name.to_string(), admin: None }
 }
 
 #[cfg(test)]
 mod tests {
     use quorate_codec::Text;
     use quorate_state::command::NodeRecord;
-    use quorate_state::{GroupId, Incarnation, LogIndex};
+    use quorate_state::{GroupId, Incarnation, LogIndex, Timestamp};
 
     use super::*;
 

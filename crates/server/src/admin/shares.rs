@@ -12,8 +12,8 @@ use quorate_codec::{Text, TopicFilter};
 use quorate_state::{GroupId, ShareInfo, ShareMemberInfo};
 use serde::Deserialize;
 
-use crate::admin::AdminState;
 use crate::admin::error::{ApiError, ApiQuery};
+use crate::admin::state::AdminState;
 use crate::inbox::question::Question;
 
 /// Which page is asked for.

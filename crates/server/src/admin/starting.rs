@@ -3,7 +3,7 @@
 //! A first start waits for the other first nodes, and a node that joins for the cluster, however long that takes. Whoever asks the node
 //! hears the same as its log says.
 //!
-//! Owns: that word, and the few routes that there are before there is a node. Does not: wait.
+//! Owns: the few routes that there are before there is a node. Does not: wait.
 
 use std::sync::Arc;
 
@@ -12,7 +12,6 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Json, Response};
 use axum::routing::get;
-use parking_lot::Mutex;
 use quorate_api::{Clause, Readiness};
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
@@ -20,26 +19,8 @@ use tokio::task::JoinHandle;
 
 use crate::admin::error::ApiError;
 use crate::admin::guard::{self, Guard};
-
-/// What the start waits for, as a sentence without its end.
-pub struct Waiting(Mutex<String>);
-
-impl Default for Waiting {
-    fn default() -> Self {
-        Waiting(Mutex::new("it reads its data".to_owned()))
-    }
-}
-
-impl Waiting {
-    /// From now on it waits for this.
-    pub fn tell(&self, what: String) {
-        *self.0.lock() = what;
-    }
-
-    fn sentence(&self) -> String {
-        format!("the node has not started yet: {}", self.0.lock())
-    }
-}
+use crate::admin::http;
+use crate::status::startup::StartupStatus;
 
 /// Answers until it is dropped.
 pub struct Answering(JoinHandle<()>);
@@ -65,7 +46,7 @@ impl Drop for Answering {
 /// When the system does not let the socket be shared.
 pub fn answer(
     listener: TcpListener,
-    waiting: &Arc<Waiting>,
+    waiting: &Arc<StartupStatus>,
     guard: &Arc<Guard>,
     runtime: &Handle,
 ) -> std::io::Result<(TcpListener, Answering)> {
@@ -73,11 +54,11 @@ pub fn answer(
     let own = listener.into_std()?;
     let shared = TcpListener::from_std(own.try_clone()?)?;
     let routes = router(waiting.clone(), guard.clone());
-    let answering = Answering(runtime.spawn(super::serve(shared, routes)));
+    let answering = Answering(runtime.spawn(http::serve(shared, routes)));
     Ok((TcpListener::from_std(own)?, answering))
 }
 
-fn router(waiting: Arc<Waiting>, guard: Arc<Guard>) -> Router {
+fn router(waiting: Arc<StartupStatus>, guard: Arc<Guard>) -> Router {
     Router::new()
         .route("/livez", get(async || "ok\n"))
         .route("/readyz", get(readyz))
@@ -87,12 +68,12 @@ fn router(waiting: Arc<Waiting>, guard: Arc<Guard>) -> Router {
         .with_state(waiting)
 }
 
-async fn readyz(State(waiting): State<Arc<Waiting>>) -> Response {
+async fn readyz(State(waiting): State<Arc<StartupStatus>>) -> Response {
     let readiness = Readiness::of(vec![Clause::failed("started", waiting.sentence())]);
     (StatusCode::SERVICE_UNAVAILABLE, Json(readiness)).into_response()
 }
 
-async fn not_started(State(waiting): State<Arc<Waiting>>) -> ApiError {
+async fn not_started(State(waiting): State<Arc<StartupStatus>>) -> ApiError {
     let hint = "start the nodes that it waits for; `quorate doctor --config FILE` says which cannot be reached, and why";
     ApiError::unavailable("starting", waiting.sentence(), hint)
 }

@@ -15,12 +15,12 @@ use quorate_node::routing::home_partition;
 use quorate_state::NodeId;
 use serde::Deserialize;
 
-use crate::admin::AdminState;
 use crate::admin::error::{ApiError, ApiQuery};
 use crate::admin::gather::{Gathered, Places, ask_all, gather, merge};
 use crate::admin::retained::{parse_filter, parse_topic};
 use crate::admin::sessions::page_rows;
-use crate::inquiry::{
+use crate::admin::state::AdminState;
+use crate::inquiry::message::{
     Answer, ConnectionFound, ConnectionWanted, Inquiry, Rows, SubscriptionFound, SubscriptionPlace,
     SubscriptionTerms, SubscriptionsWanted,
 };
@@ -56,12 +56,12 @@ pub async fn list(
     let max = page_rows(query.limit);
     let places = Places::of(&admin).await?;
     let groups = match &query.client_id {
-        Some(client_id) => vec![home_partition(client_id, admin.edge.partitions).0],
+        Some(client_id) => vec![home_partition(client_id, admin.router.partitions).0],
         None => places.all(),
     };
     let wanted =
         SubscriptionsWanted { client_id: query.client_id, filter: query.filter, matches: query.matches };
-    let found = gather(&admin.edge, &places, &groups, |groups| Inquiry::Subscriptions {
+    let found = gather(&admin.inquiry, &places, &groups, |groups| Inquiry::Subscriptions {
         groups,
         wanted: wanted.clone(),
         after: after.clone(),
@@ -118,7 +118,7 @@ async fn ask_connections(
         (node, (node, asked), Inquiry::OfConnections { connections, wanted: wanted.clone(), max })
     });
     let mut known = Transient::new();
-    for ((node, asked), answer) in ask_all(&admin.edge, questions).await {
+    for ((node, asked), answer) in ask_all(&admin.inquiry, questions).await {
         let (answers, missing) = match answer {
             Some(Answer::OfConnections(answers)) => (answers, Unasked::Later),
             _ => (Vec::new(), Unasked::Silent),

@@ -1,6 +1,6 @@
 //! `POST /v1/trace`: a live log of packets as lines of JSON.
 //!
-//! Owns: where the client is, the stream and its end. Does not: see packets; `traces` brings them.
+//! Owns: where the client is, the stream and its end. Does not: see packets; `status::packet_trace` brings them.
 //! Invariants: the last line says why the log ended and what is missing, unless the reader went away first.
 //! Limits: `TRACE_SECONDS_MAX`, `TRACE_EVENTS_MAX`, `TRACE_PAYLOAD_BYTES_MAX`.
 
@@ -20,10 +20,12 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::admin::error::{ApiError, ApiJson, ApiQuery};
-use crate::admin::{AdminState, ConnectionDeadline};
+use crate::admin::http::ConnectionDeadline;
+use crate::admin::state::AdminState;
 use crate::inbox::question::Question;
 use crate::limits::{TRACE_EVENTS_MAX, TRACE_PAYLOAD_BYTES_MAX, TRACE_SECONDS_MAX, TRACES_MAX};
-use crate::status::events::{NodeEvent, unix_ms};
+use crate::process::clock::unix_ms;
+use crate::status::events::NodeEvent;
 use crate::status::packet_trace::{Subject, TraceHandle};
 
 /// Lines that are written at once.
@@ -63,11 +65,12 @@ pub async fn trace(
         Subject::Client(client_id) => format!("client {client_id:?}"),
         Subject::Filter(filter) => format!("topics {:?}", filter.as_str()),
     };
-    let handle = admin.edge.traces.begin(wanted.subject, wanted.payload_bytes_max).map_err(|_| {
-        let message = format!("{TRACES_MAX} traces run on this node, as many as may");
-        ApiError::new(StatusCode::TOO_MANY_REQUESTS, "traces_full", message, "end one of them")
-    })?;
-    admin.edge.events.note(&NodeEvent::Trace(format!("A trace of {what} began.")));
+    let handle =
+        admin.diagnostics.packet_traces.begin(wanted.subject, wanted.payload_bytes_max).map_err(|_| {
+            let message = format!("{TRACES_MAX} traces run on this node, as many as may");
+            ApiError::new(StatusCode::TOO_MANY_REQUESTS, "traces_full", message, "end one of them")
+        })?;
+    admin.diagnostics.events.note(&NodeEvent::Trace(format!("A trace of {what} began.")));
     tracing::info!(seconds = wanted.time.as_secs(), "a trace began");
     let ends_at = Instant::now() + wanted.time;
     deadline.extend(wanted.time);
@@ -76,7 +79,7 @@ pub async fn trace(
         ends_at,
         left: wanted.events_max,
         packets: 0,
-        stopping: admin.edge.stopping.subscribe(),
+        stopping: admin.stopping.subscribe(),
         ended: false,
     };
     let stream = futures_util::stream::unfold(reader, Reader::next);
@@ -134,7 +137,7 @@ impl Wanted {
 async fn elsewhere(admin: &AdminState, client_id: &str) -> Result<Option<Response>, ApiError> {
     let asked = client_id.to_owned();
     let view = admin.ask(|answer| Question::Session { client_id: asked, answer }).await?;
-    let me = admin.edge.node;
+    let me = admin.node;
     let known = match &view.replica {
         Some(replica) => {
             let owner = replica.session.as_ref().and_then(|session| session.info.owner);
@@ -244,7 +247,7 @@ mod tests {
 
     #[tokio::test]
     async fn stream_ends_with_a_line_that_says_why() {
-        let traces: std::sync::Arc<crate::status::packet_trace::Traces> = std::sync::Arc::default();
+        let traces: std::sync::Arc<crate::status::packet_trace::PacketTraces> = std::sync::Arc::default();
         let reader = |left: u64, seconds: u64| Reader {
             handle: traces.begin(Subject::Client("c".to_owned()), 0).ok().unwrap(),
             ends_at: Instant::now() + Duration::from_secs(seconds),

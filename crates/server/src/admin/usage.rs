@@ -11,10 +11,10 @@ use quorate_api::ErrorBody;
 use quorate_api::usage::{Publisher, Publishers, RetainedUsage, TopicUsage};
 use serde::Deserialize;
 
-use crate::admin::AdminState;
 use crate::admin::error::{ApiError, ApiQuery};
 use crate::admin::gather::{Gathered, Places, ask_all, gather, named};
-use crate::inquiry::{Answer, Inquiry};
+use crate::admin::state::AdminState;
+use crate::inquiry::message::{Answer, Inquiry};
 use crate::limits::ADMIN_TOP_MAX;
 
 /// How many, and how deep.
@@ -51,7 +51,7 @@ pub async fn publishers(
     let places = Places::of(&admin).await?;
     let nodes = places.names.keys().map(|node| (*node, (), Inquiry::Publishers { top }));
     let (mut found, mut complete) = (Vec::new(), true);
-    for ((), answer) in ask_all(&admin.edge, nodes).await {
+    for ((), answer) in ask_all(&admin.inquiry, nodes).await {
         match answer {
             Some(Answer::Publishers(rows)) => found.extend(rows),
             _ => complete = false,
@@ -63,7 +63,7 @@ pub async fn publishers(
     };
     found.sort_by(|(.., left), (.., right)| order(left, right));
     found.truncate(top);
-    let (rows, all_named) = named(&admin.edge, &places, found).await;
+    let (rows, all_named) = named(&admin.inquiry, &places, found).await;
     let mut publishers: Vec<Publisher> =
         rows.into_iter().map(|(client_id, publisher)| Publisher { client_id, ..publisher }).collect();
     publishers.sort_by(order);
@@ -82,7 +82,7 @@ pub async fn retained(
     let levels = query.levels.unwrap_or(1).clamp(1, LEVELS_MAX);
     let places = Places::of(&admin).await?;
     let groups = places.all();
-    let found = gather(&admin.edge, &places, &groups, |groups| Inquiry::RetainedUsage { groups, levels });
+    let found = gather(&admin.inquiry, &places, &groups, |groups| Inquiry::RetainedUsage { groups, levels });
     let Gathered { answers, incomplete: missing_partitions } = found.await;
     let (mut all, mut complete) = (BTreeMap::<String, (u64, u64)>::new(), missing_partitions.is_empty());
     for answer in answers {

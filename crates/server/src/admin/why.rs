@@ -10,12 +10,12 @@ use quorate_api::{Clause, Diagnosis, ErrorBody, GroupExplanation, GroupKind, Gro
 use quorate_node::node::{GroupStatus, NodeStatus};
 use quorate_state::{CONTROL, GroupId, NodeId};
 
-use crate::admin::diagnosis::{self, Situation, name_of, silent_peers};
+use crate::admin::diagnosis::{self, Situation, name_of, role_of, silent_peers};
 use crate::admin::error::{ApiError, ApiPath};
-use crate::admin::{AdminState, health};
+use crate::admin::health;
+use crate::admin::state::AdminState;
 use crate::inbox::question::{Question, look};
 use crate::status::metrics::listeners::PEER;
-use crate::watch::admission;
 
 /// What is wrong with this node, and what to do about it.
 #[utoipa::path(get, path = "/v1/why", responses((status = 200, description = "The findings", body = Why)))]
@@ -41,7 +41,7 @@ pub async fn group(
     let unknown = || ApiError::not_found("group_not_found", format!("there is no group {id:?}"), hint);
     let group = GroupId(id.parse().map_err(|_| unknown())?);
     let status = admin.ask(|answer| Question::Status { with_hash: false, answer }).await?;
-    let placed = look(&admin.edge, move |node, _| node.placement(group)).await?;
+    let placed = look(&admin.inbox, move |node, _| node.placement(group)).await?;
     let situation = situation(&admin, Some(&status), &[]);
     match status.groups.iter().find(|known| known.group == group) {
         Some(known) => Ok(Json(explanation(&situation, &status, known))),
@@ -55,44 +55,50 @@ pub(super) fn situation<'a>(
     status: Option<&'a NodeStatus>,
     clauses: &'a [Clause],
 ) -> Situation<'a> {
-    let edge = &admin.edge;
-    let now = edge.clock.now();
-    let looks = edge.lookout.looks();
-    let sync_p99 = looks.as_ref().and_then(|(first, last)| last.sync_time.quantile_us(&first.sync_time, 990));
-    let dropped = looks.as_ref().map_or((0, Duration::ZERO), |(first, last)| {
+    let now = admin.clock.now();
+    let samples = admin.diagnostics.history.samples();
+    let sync_p99 =
+        samples.as_ref().and_then(|(first, last)| last.sync_time.quantile_us(&first.sync_time, 990));
+    let dropped = samples.as_ref().map_or((0, Duration::ZERO), |(first, last)| {
         let [.., before] = first.traffic;
         let [.., after] = last.traffic;
         (after.saturating_sub(before), last.at.saturating_sub(first.at))
     });
     // What keeps all listeners shut has a finding of its own.
-    let takes_clients = admission::shut(edge).is_none();
-    let closed = edge.listeners.iter().filter(|_| takes_clients).filter_map(|listener| {
+    let takes_clients = admin.health.shut().is_none();
+    let closed = admin.health.listeners.iter().filter(|_| takes_clients).filter_map(|listener| {
         let unopened = || (!listener.is_listening()).then(|| "it does not listen".to_owned());
         let reason = listener.accepts().err().or_else(unopened)?;
         Some((listener.name.clone(), reason))
     });
-    let stopping = edge.departure.borrow().is_stop();
-    let mut silent = status
-        .map_or_else(Vec::new, |status| silent_peers(status, now, |peer| edge.lookout.silent_since(peer)));
+    let stopping = admin.health.drain.departure.borrow().is_stop();
+    let mut silent = status.map_or_else(Vec::new, |status| {
+        silent_peers(status, now, |peer| admin.diagnostics.history.silent_since(peer))
+    });
     for (peer, silent) in &mut silent {
-        silent.tried = edge.links.as_ref().and_then(|links| links.addresses_of(*peer));
+        silent.tried = admin.links.as_ref().and_then(|links| links.addresses_of(*peer));
     }
     let wall_s = crate::process::clock::wall_time().0 / 1000;
-    let certificate = edge.metrics.listeners.expiry_s(PEER).and_then(|expiry_s| i64::try_from(expiry_s).ok());
+    let certificate =
+        admin.metrics.listeners.expiry_s(PEER).and_then(|expiry_s| i64::try_from(expiry_s).ok());
     Situation {
         status,
         clauses,
         stopping,
         peer_certificate_s: certificate.map(|expiry_s| expiry_s.saturating_sub(wall_s)),
-        apart: edge.apart.finding(),
-        strays: edge.apart.strays(),
-        aloof: edge.apart.aloof(),
-        disk_full: edge.metrics.log_waits_for_space.value() > 0,
-        disk_low: edge.room.shortage(),
-        memory: (edge.memory.pressure(), edge.memory.used_bytes(), edge.memory.budget_bytes()),
-        configuration_fault: edge.configuration_fault.lock().clone(),
-        damaged_kept: edge.metrics.damaged_folders.value(),
-        sync_underway: edge.metrics.sync_underway(),
+        wrong_cluster: admin.health.split.finding(),
+        strays: admin.health.split.strays(),
+        unlinked: admin.health.split.unlinked(),
+        disk_full: admin.metrics.log_waits_for_space.value() > 0,
+        disk_low: admin.resources.headroom.shortage(),
+        memory: (
+            admin.resources.memory.pressure(),
+            admin.resources.memory.used_bytes(),
+            admin.resources.memory.budget_bytes(),
+        ),
+        configuration_fault: admin.diagnostics.configuration_fault.lock().clone(),
+        damaged_kept: admin.metrics.damaged_folders.value(),
+        sync_underway: admin.metrics.sync_underway(),
         sync_p99: sync_p99.map(Duration::from_micros),
         dropped,
         closed_listeners: closed.collect(),
@@ -119,7 +125,7 @@ fn explanation(situation: &Situation<'_>, status: &NodeStatus, group: &GroupStat
     GroupExplanation {
         group: group.group.0,
         kind: kind_of(group.group),
-        role: super::cluster::role_of(status, group),
+        role: role_of(status, group),
         leader: group.leader.map(|leader| name_of(status, leader)),
         term: group.term,
         voters: names(status, &group.voters),

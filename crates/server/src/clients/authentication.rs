@@ -1,4 +1,7 @@
-//! Who a client is by its certificate.
+//! Client authentication: the identity in a certificate, and the principal of a connection.
+//!
+//! A TLS client certificate is the only credential that is verified (`net::listener_tls`). Passwords are not checked.
+//! `client/authentication.rs` in `quorate-node` then accepts or refuses the CONNECT.
 //!
 //! Owns: what is read from a verified certificate, and how much of it. Does not: verify; rustls has done that.
 //! Invariants: a certificate that is not understood whole gives no identity, never a part of one; no name has control
@@ -8,10 +11,13 @@
 use std::fmt;
 use std::net::IpAddr;
 
+use quorate_config::PrincipalSource;
+use quorate_node::client::Principal;
 use rustls::pki_types::CertificateDer;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
+use crate::disk::founding::text;
 use crate::limits::{CERTIFICATE_NAME_BYTES_MAX, CERTIFICATE_NAMES_MAX};
 
 /// The names in a client's certificate.
@@ -118,6 +124,16 @@ fn checked(name: &str) -> Result<Box<str>, IdentityError> {
         return Err(IdentityError::Name);
     }
     Ok(name.into())
+}
+
+/// The principal of a connection, from the source that its listener is configured with.
+pub fn principal(source: PrincipalSource, certificate: Option<&CertificateIdentity>) -> Principal {
+    match source {
+        PrincipalSource::UserName => Principal::UserName,
+        PrincipalSource::Certificate => {
+            Principal::Certificate(certificate.and_then(|names| names.common_name.as_deref()).map(text))
+        }
+    }
 }
 
 #[cfg(test)]

@@ -18,21 +18,23 @@ use std::time::Duration;
 use bytes::BytesMut;
 use quorate_codec::announced_len;
 use quorate_config::PrincipalSource;
-use quorate_node::client::{Client, ClientConfig, CloseCause, Pressure, Principal, Reading, Timer};
+use quorate_node::client::{Client, ClientConfig, CloseCause, Pressure, Reading, Timer};
 use quorate_node::edge::{ClientEvent, ClientOutput, ClientRequest, DirectDelivery};
 use tokio::time::{Instant, Sleep, timeout};
 
+use crate::clients::authentication::principal;
 use crate::clients::connection_limits::{Pass, Place};
+use crate::clients::context::ClientContext;
 use crate::clients::end_reason::End;
 use crate::clients::handshake::Origin;
 use crate::clients::large_packets::Reserved;
 use crate::clients::publish_times::PublishTimes;
-use crate::disk::founding::text;
 use crate::limits::{
     CLIENT_CLOSE_TIMEOUT, CLIENT_OUTPUT_BYTES_MAX, CLIENT_READ_BYTES, CLIENT_TURN_BYTES, PRESSED_READ_BYTES,
     UNAUTHENTICATED_BYTES_MAX,
 };
-use crate::net::transport::{Progress, Transport};
+use crate::net::socket::Progress;
+use crate::net::transport::Transport;
 use crate::status::client_log::Who;
 use crate::status::disconnects::Ended;
 use crate::status::metrics::Refusal;
@@ -42,7 +44,6 @@ use crate::status::opentelemetry::connection_trace::ConnectionTrace;
 use crate::status::packet_trace::Watched;
 use crate::worker::drain::{Departure, DepartureCause};
 use crate::worker::mailbox::Mailbox;
-use crate::worker::router::Edge;
 
 /// A timer that is never due by itself.
 const FAR: Duration = Duration::from_secs(24 * 3600);
@@ -64,21 +65,22 @@ pub struct Arrival {
 
 /// Serves one connection until it ends, and keeps its place among those of its listener as long.
 pub async fn serve(
-    edge: Arc<Edge>,
+    shared: Arc<ClientContext>,
     config: Arc<ClientConfig>,
     transport: Transport,
     arrival: Box<Arrival>,
     _place: Place,
     figures: Arc<ListenerFigures>,
 ) {
-    let config = edge.for_its_level(config);
-    let (owner, mailbox) = edge.open();
+    let config = shared.for_its_level(config);
+    let (owner, mailbox) = shared.open();
     let (accepted_at, address) = (arrival.accepted_at, arrival.origin.address);
-    let client = Client::new(owner, config, accepted_at).acting_for(arrival.principal());
-    edge.metrics.connections_accepted.add(1);
+    let client = Client::new(owner, config, accepted_at)
+        .acting_for(principal(arrival.principal, arrival.origin.certificate.as_ref()));
+    shared.metrics.connections_accepted.add(1);
     figures.connections.up();
     let mut task = ConnectionTask {
-        edge: edge.clone(),
+        shared: shared.clone(),
         mailbox,
         client,
         transport,
@@ -95,25 +97,25 @@ pub async fn serve(
         told_held: false,
         publishes: PublishTimes::default(),
         watched: Watched::default(),
-        trace: edge.telemetry.as_ref().map(|to| ConnectionTrace::new(to.clone(), owner, accepted_at)),
+        trace: shared.telemetry.as_ref().map(|to| ConnectionTrace::new(to.clone(), owner, accepted_at)),
         read_at: accepted_at,
         reserved: Reserved::default(),
     };
     let ended = task.run().await;
     if let Some(trace) = task.trace.take() {
-        trace.finish(task.client.close_cause(), edge.clock.now());
+        trace.finish(task.client.close_cause(), shared.clock.now());
     }
-    edge.mailboxes.close(owner.conn);
+    shared.router.mailboxes.close(owner.conn);
     figures.connections.down();
-    let stopping = edge.departure.borrow().is_stop();
-    let cause = edge.metrics.connection_ended(task.client.close_cause(), task.accepted, stopping);
+    let stopping = shared.drain.departure.borrow().is_stop();
+    let cause = shared.metrics.connection_ended(task.client.close_cause(), task.accepted, stopping);
     task.tell_end(cause);
     if let Err(error) = ended {
         tracing::debug!(conn_id = owner.conn.0, %error, "connection failed");
     } else if ended_here(task.client.close_cause()) {
         let ConnectionTask { transport, .. } = task;
         // In a box of its own: most connections never need it.
-        Box::pin(edge.lingering.wait(&transport)).await;
+        Box::pin(shared.lingering.wait(&transport)).await;
     }
 }
 
@@ -127,20 +129,8 @@ fn ended_here(cause: Option<CloseCause>) -> bool {
     }
 }
 
-impl Arrival {
-    fn principal(&self) -> Principal {
-        match self.principal {
-            PrincipalSource::UserName => Principal::UserName,
-            PrincipalSource::Certificate => {
-                let certificate = self.origin.certificate.as_ref();
-                Principal::Certificate(certificate.and_then(|names| names.common_name.as_deref()).map(text))
-            }
-        }
-    }
-}
-
 struct ConnectionTask {
-    edge: Arc<Edge>,
+    shared: Arc<ClientContext>,
     mailbox: Arc<Mailbox>,
     client: Client,
     transport: Transport,
@@ -177,7 +167,7 @@ struct ConnectionTask {
 
 impl ConnectionTask {
     async fn run(&mut self) -> io::Result<()> {
-        let mut departure = self.edge.departure.subscribe();
+        let mut departure = self.shared.drain.departure.subscribe();
         self.heed(*departure.borrow_and_update());
         let mut sleep = std::pin::pin!(tokio::time::sleep(FAR));
         self.arm(sleep.as_mut());
@@ -194,7 +184,7 @@ impl ConnectionTask {
                 self.carry_out().await;
             }
             if let Some(trace) = &mut self.trace {
-                trace.written(self.edge.clock.now());
+                trace.written(self.shared.clock.now());
             }
             if self.client.is_closed() {
                 return self.finish().await;
@@ -209,7 +199,7 @@ impl ConnectionTask {
             }
             self.release_buffers();
             if let Err(refusal) = self.make_room_for_connect() {
-                self.edge.metrics.refused(refusal);
+                self.shared.metrics.refused(refusal);
                 self.progressed(Err(io::Error::other(refusal.to_string())));
                 continue;
             }
@@ -219,7 +209,7 @@ impl ConnectionTask {
             tokio::select! {
                 biased;
                 () = self.mailbox.arrived() => (),
-                () = self.edge.large_packets.reserve(lacks.unwrap_or(0), &mut self.reserved), if lacks.is_some() => (),
+                () = self.shared.large_packets.reserve(lacks.unwrap_or(0), &mut self.reserved), if lacks.is_some() => (),
                 progress = self.transport.turn(read, &mut self.input, self.client.output()) => {
                     self.progressed(progress);
                 }
@@ -235,7 +225,7 @@ impl ConnectionTask {
     fn heed(&mut self, departure: Departure) {
         let conn = self.client.owner().conn;
         self.departs = departure.moment(conn);
-        let server = departure.is_on().then(|| self.edge.server_reference(&self.figures.name, conn));
+        let server = departure.is_on().then(|| self.shared.drain.server_reference(&self.figures.name, conn));
         self.client.refer_to(server.flatten());
     }
 
@@ -273,9 +263,9 @@ impl ConnectionTask {
             Reading::Open if waits => Reading::Busy,
             reading => reading,
         };
-        self.client.set_reading(reading, self.edge.clock.now());
+        self.client.set_reading(reading, self.shared.clock.now());
         let is_stranger = self.pass().is_some_and(|pass| !pass.is_wide());
-        match self.edge.memory.pressure() {
+        match self.shared.resources.memory.pressure() {
             _ if reading != Reading::Open => 0,
             _ if is_stranger => UNAUTHENTICATED_BYTES_MAX.saturating_sub(self.input.len()).max(1),
             Pressure::None => CLIENT_READ_BYTES,
@@ -290,12 +280,12 @@ impl ConnectionTask {
 
     fn handle_event(&mut self, event: ClientEvent) {
         let (client, out) = (&mut self.client, &mut self.out);
-        self.edge.with_context(|context, now| client.handle_event(event, context, out, now));
+        self.shared.with_context(|context, now| client.handle_event(event, context, out, now));
     }
 
     /// Records packets if somebody watches by now.
     fn look_for_traces(&mut self) {
-        if let Some(recording) = self.watched.look(&self.edge.traces) {
+        if let Some(recording) = self.watched.look(&self.shared.diagnostics.packet_traces) {
             self.client.observe(recording);
         }
     }
@@ -304,10 +294,10 @@ impl ConnectionTask {
         let events = self.mailbox.take_events();
         if !events.is_empty() {
             let accepted_before = self.accepted;
-            let (client, out, metrics) = (&mut self.client, &mut self.out, &self.edge.metrics);
+            let (client, out, metrics) = (&mut self.client, &mut self.out, &self.shared.metrics);
             let (accepted, publishes) = (&mut self.accepted, &mut self.publishes);
             let trace = &mut self.trace;
-            self.edge.with_context(|context, now| {
+            self.shared.with_context(|context, now| {
                 for event in events {
                     if let Some(trace) = trace {
                         trace.event(&event, now);
@@ -341,7 +331,7 @@ impl ConnectionTask {
                 }
             });
             if self.accepted && !accepted_before {
-                self.edge.client_log.connected(self.who(), self.edge.clock.now());
+                self.shared.diagnostics.client_log.connected(self.who(), self.shared.clock.now());
             }
         }
         if self.waiting.is_empty() {
@@ -352,7 +342,7 @@ impl ConnectionTask {
         }
         let (client, out, waiting) = (&mut self.client, &mut self.out, &mut self.waiting);
         let (mailbox, trace) = (&self.mailbox, &mut self.trace);
-        self.edge.with_context(|context, now| {
+        self.shared.with_context(|context, now| {
             let before = waiting.len();
             while takes_direct(client) {
                 let Some(delivery) = waiting.pop_front() else { break };
@@ -379,23 +369,23 @@ impl ConnectionTask {
 
     /// A client that cannot be told why it gets no acknowledgement has somebody who looks into the log.
     fn tell_held(&mut self) {
-        let edge = &self.edge;
-        let reason = edge.held_reason();
+        let shared = &self.shared;
+        let reason = shared.resources.held_reason();
         self.told_held = self.client.holds_publishes() && reason.is_some();
         if let Some(reason) = reason.filter(|_| self.told_held) {
-            edge.client_log.held(self.who(), &reason, edge.clock.now());
+            shared.diagnostics.client_log.held(self.who(), &reason, shared.clock.now());
             if let Some(client_id) = self.watched.client_id() {
-                edge.traces.told(client_id, "(waits)", false, &reason);
+                shared.diagnostics.packet_traces.told(client_id, "(waits)", false, &reason);
             }
         }
     }
 
     /// Tells operators that the connection has ended, and why.
     fn tell_end(&self, cause: DisconnectCause) {
-        let (who, now) = (self.who(), self.edge.clock.now());
+        let (who, now) = (self.who(), self.shared.clock.now());
         let (close, ending) = (self.client.close_cause(), self.client.ending());
         let reason = End { cause, close, ending, broke: self.broke }.reason();
-        let log = &self.edge.client_log;
+        let log = &self.shared.diagnostics.client_log;
         let by_client = matches!(cause, DisconnectCause::Client | DisconnectCause::Lost);
         if self.accepted {
             log.ended(who, cause.name(), &reason, by_client, now);
@@ -406,8 +396,8 @@ impl ConnectionTask {
             tracing::debug!(address = who.address(), reason, "connection ended without a CONNECT");
         }
         let Some(client_id) = who.client_id else { return };
-        self.edge.traces.ended(client_id, by_client, &reason);
-        self.edge.endings.note(Ended {
+        self.shared.diagnostics.packet_traces.ended(client_id, by_client, &reason);
+        self.shared.diagnostics.disconnects.note(Ended {
             client_id: client_id.into(),
             address: self.address,
             at: now,
@@ -419,14 +409,14 @@ impl ConnectionTask {
     fn handle_input(&mut self) {
         if self.client.has_work() {
             let (client, out) = (&mut self.client, &mut self.out);
-            self.edge.with_context(|context, now| client.handle_timeout(context, out, now));
+            self.shared.with_context(|context, now| client.handle_timeout(context, out, now));
         }
         if self.input.is_empty() || self.reading() != Reading::Open {
             return;
         }
         let (client, out, input) = (&mut self.client, &mut self.out, &mut self.input);
         let read_at = &mut self.read_at;
-        self.edge.with_context(|context, now| {
+        self.shared.with_context(|context, now| {
             *read_at = now;
             client.handle_bytes(input, context, out, now);
         });
@@ -435,8 +425,8 @@ impl ConnectionTask {
     fn progressed(&mut self, progress: io::Result<Progress>) {
         match progress {
             Ok(progress) => {
-                self.edge.metrics.client_bytes_in.add_len(progress.read);
-                self.edge.metrics.client_bytes_out.add_len(progress.written);
+                self.shared.metrics.client_bytes_in.add_len(progress.read);
+                self.shared.metrics.client_bytes_out.add_len(progress.written);
                 self.moved += progress.read + progress.written;
                 if !progress.ended {
                     return;
@@ -451,7 +441,7 @@ impl ConnectionTask {
         // What came with the end is still worth handling: a DISCONNECT, most of all.
         self.handle_input();
         let (client, out) = (&mut self.client, &mut self.out);
-        self.edge.with_context(|context, now| client.handle_eof(context, out, now));
+        self.shared.with_context(|context, now| client.handle_eof(context, out, now));
     }
 
     /// CONNECT has come whole and goes to the cluster: the client has said who it is.
@@ -466,7 +456,8 @@ impl ConnectionTask {
             _ => None,
         });
         if let Some(connect) = connect
-            && let Some(recording) = self.watched.identify(connect.client_id.as_str(), &self.edge.traces)
+            && let Some(recording) =
+                self.watched.identify(connect.client_id.as_str(), &self.shared.diagnostics.packet_traces)
         {
             // What was recorded so far is handed over first: with it, the CONNECT.
             self.watched.hand_over(self.client.take_observed());
@@ -485,22 +476,22 @@ impl ConnectionTask {
         if traffic.publishes_in > 0 {
             self.mailbox.published(traffic.publishes_in, traffic.publish_bytes_in);
         }
-        self.edge.metrics.count_traffic(traffic);
+        self.shared.metrics.count_traffic(traffic);
         let conn = self.client.owner().conn;
         if self.client.holds_publishes() != self.told_held {
             self.tell_held();
         }
         if !self.out.requests.is_empty() {
             self.connect_came();
-            self.publishes.begin(&self.out.requests, self.edge.clock.now());
+            self.publishes.begin(&self.out.requests, self.shared.clock.now());
         }
         if self.watched.is_watched() {
             self.watched.hand_over(self.client.take_observed());
         }
         if let Some(trace) = &mut self.trace {
-            trace.leaving(&self.out, self.read_at, self.edge.clock.now());
+            trace.leaving(&self.out, self.read_at, self.shared.clock.now());
         }
-        self.edge.carry_out(conn, &mut self.out).await;
+        self.shared.carry_out(conn, &mut self.out).await;
     }
 
     /// Writes without waiting what the socket takes.
@@ -509,19 +500,19 @@ impl ConnectionTask {
             return Ok(());
         }
         let written = self.transport.write_now(self.client.output())?;
-        self.edge.metrics.client_bytes_out.add_len(written);
+        self.shared.metrics.client_bytes_out.add_len(written);
         self.moved += written;
         Ok(())
     }
 
     fn timer_fired(&mut self) {
-        if let Some((_, cause)) = self.departs.take_if(|(at, _)| self.edge.clock.now() >= *at) {
+        if let Some((_, cause)) = self.departs.take_if(|(at, _)| self.shared.clock.now() >= *at) {
             self.handle_event(ClientEvent::Close(cause.reason()));
         }
-        let due = self.client.poll_timeout().is_some_and(|time| self.edge.clock.now() >= time);
+        let due = self.client.poll_timeout().is_some_and(|time| self.shared.clock.now() >= time);
         if due {
             let (client, out) = (&mut self.client, &mut self.out);
-            self.edge.with_context(|context, now| client.handle_timeout(context, out, now));
+            self.shared.with_context(|context, now| client.handle_timeout(context, out, now));
         }
     }
 
@@ -530,7 +521,7 @@ impl ConnectionTask {
     fn arm(&self, sleep: Pin<&mut Sleep>) {
         let departs = self.departs.map(|(at, _)| at);
         let wanted = match self.client.poll_timeout().into_iter().chain(departs).min() {
-            Some(time) => Instant::from_std(self.edge.clock.instant(time)).max(Instant::now() + NEAR),
+            Some(time) => Instant::from_std(self.shared.clock.instant(time)).max(Instant::now() + NEAR),
             None if sleep.is_elapsed() => Instant::now() + FAR,
             None => return,
         };

@@ -67,7 +67,7 @@ pub struct Pass {
 enum Key {
     Address(IpAddr),
     /// All for which there is no room.
-    Others,
+    RepairPeers,
 }
 
 #[derive(Default)]
@@ -241,7 +241,7 @@ impl Counts {
                 entry.handshakes > 0 || entry.bucket.taken > 0
             });
         }
-        if self.addresses.len() < ADDRESSES_MAX { key } else { Key::Others }
+        if self.addresses.len() < ADDRESSES_MAX { key } else { Key::RepairPeers }
     }
 }
 
@@ -402,7 +402,7 @@ mod tests {
             let key = counts.place_for(key(number), 1, at(0));
             assert!(counts.addresses.entry(key).or_default().bucket.take(1, at(0)));
         }
-        assert_eq!(counts.place_for(key(ADDRESSES_MAX), 1, at(500)), Key::Others);
+        assert_eq!(counts.place_for(key(ADDRESSES_MAX), 1, at(500)), Key::RepairPeers);
         assert_eq!(counts.place_for(key(5), 1, at(500)), key(5), "one that is known keeps its place");
         assert_eq!(counts.place_for(key(ADDRESSES_MAX), 1, at(2000)), key(ADDRESSES_MAX));
         assert!(counts.addresses.is_empty());

@@ -11,7 +11,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use quorate_codec::Spoken;
-use quorate_codec::first_bytes::client_id_of;
 use rustls::ServerConfig;
 use tokio::io::AsyncReadExt;
 use tokio_rustls::TlsAcceptor;
@@ -24,6 +23,7 @@ use crate::net::proxy_header::{Parsed, ProxyError, ProxyHeader, parse};
 use crate::net::socket::{Carrier, Metered, Socket};
 use crate::net::transport::{Tls, Transport};
 use crate::net::websocket::{UpgradeError, WebSocket};
+use crate::net::wrong_protocol::WrongProtocol;
 use crate::process::clock::Clock;
 use crate::status::metrics::Refusal;
 
@@ -56,23 +56,6 @@ pub struct Origin {
     pub certificate: Option<CertificateIdentity>,
 }
 
-/// What a client says that speaks another protocol than its listener.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Instead {
-    /// That protocol.
-    pub spoken: Spoken,
-    /// Client identifier, when it is a CONNECT.
-    pub client_id: Option<String>,
-}
-
-impl Instead {
-    /// What these first bytes begin; `None` when it is nothing known, or what was awaited.
-    pub fn of(bytes: &[u8], awaited: Spoken) -> Option<Instead> {
-        let spoken = Spoken::of(bytes).filter(|spoken| *spoken != awaited)?;
-        Some(Instead { spoken, client_id: client_id_of(bytes).map(str::to_owned) })
-    }
-}
-
 /// Why a connection did not get as far as MQTT.
 #[derive(Debug, thiserror::Error)]
 pub enum ArrivalError {
@@ -90,7 +73,7 @@ pub enum ArrivalError {
     Tls(#[source] io::Error),
     /// Another protocol came where TLS was awaited.
     #[error("{} came instead of a TLS handshake", .0.spoken)]
-    NotTls(Instead),
+    NotTls(WrongProtocol),
     /// The client was gone before it said anything.
     #[error("the client said nothing")]
     Silence,
@@ -145,7 +128,7 @@ pub async fn arrive(
 }
 
 fn not_shaken(error: io::Error, begun: &[u8]) -> ArrivalError {
-    match Instead::of(begun, Spoken::Tls) {
+    match WrongProtocol::of(begun, Spoken::Tls) {
         Some(instead) => ArrivalError::NotTls(instead),
         None if begun.is_empty() => ArrivalError::Silence,
         None => ArrivalError::Tls(error),

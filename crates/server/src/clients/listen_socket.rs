@@ -1,6 +1,6 @@
 //! The socket of a listener: open, or shut while its address stays taken.
 //!
-//! Owns: binding, opening, shutting. Does not: decide when; see `door`.
+//! Owns: binding, opening, shutting. Does not: decide when; see `admission`.
 //! Invariants: what cannot be bound is known at the start, whether the socket is open then or not. While a TCP socket is shut the
 //! system refuses connections, so that clients and balancers go elsewhere at once; no other process can take the port. A Unix socket
 //! cannot be shut and opened again: its connections are closed as they come.

@@ -1,6 +1,6 @@
 //! Listeners for clients: accept, count, hand over to a task per connection.
 //!
-//! Owns: the certificates of a listener, the tasks of its connections, following `door`. Does not: speak MQTT.
+//! Owns: the certificates of a listener, the tasks of its connections, following `admission`. Does not: speak MQTT.
 //! Invariants: a connection that may not come in is closed before anything is read from it or written to it, unless its
 //! address stands in a PROXY header. New certificates count for connections that come after them.
 //! Limits: `ListenerLimits`, kept by the gate; `TLS_LOOK_EVERY`.
@@ -18,9 +18,10 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 
-use crate::admin::reload::LiveSettings;
+use crate::clients::admission::Shut;
 use crate::clients::connection::{self, Arrival};
 use crate::clients::connection_limits::{Gate, Place};
+use crate::clients::context::ClientContext;
 use crate::clients::end_reason::{self, Awaited};
 use crate::clients::handshake::{ArrivalError, Handshake, Origin, arrive};
 use crate::clients::listen_socket::ListenSocket;
@@ -35,8 +36,7 @@ use crate::status::disconnects::Ended;
 use crate::status::events::NodeEvent;
 use crate::status::metrics::listeners::ListenerFigures;
 use crate::status::metrics::{HandshakeFailure, Refusal};
-use crate::watch::admission::Shut;
-use crate::worker::router::Edge;
+use crate::worker::client_settings::LiveSettings;
 
 /// A listener that has its address, and is shut until it runs and the node takes clients.
 pub struct Listener {
@@ -165,19 +165,19 @@ impl Listener {
     }
 
     /// Accepts until the node stops, then waits for its connections to end.
-    pub async fn run(mut self, edge: Arc<Edge>) {
-        let figures = edge.metrics.listeners.register(&self.state.name, Some(self.state.kind.name()));
-        let mut live = edge.live.subscribe();
+    pub async fn run(mut self, shared: Arc<ClientContext>) {
+        let figures = shared.metrics.listeners.register(&self.state.name, Some(self.state.kind.name()));
+        let mut live = shared.client_settings.live.subscribe();
         let client_config = live.borrow_and_update().client_config.clone();
-        let mut service = Arc::new(self.service(&edge, &client_config, figures));
+        let mut service = Arc::new(self.service(&shared, &client_config, figures));
         self.tell_expiry(&service);
-        let mut stopping = edge.stopping.subscribe();
+        let mut stopping = shared.stopping.subscribe();
         let mut look = interval(TLS_LOOK_EVERY);
         look.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut connections: JoinSet<()> = JoinSet::new();
-        let mut door = edge.door.subscribe();
+        let mut admission = shared.admission.subscribe();
         // While connections cannot be taken: when to look whether they could be, should nobody come.
-        let mut look_again = self.follow(*door.borrow_and_update(), None);
+        let mut look_again = self.follow(*admission.borrow_and_update(), None);
         loop {
             let accepted = tokio::select! {
                 _ = stopping.wait_for(|stopping| *stopping) => break,
@@ -188,26 +188,26 @@ impl Listener {
                     continue;
                 }
                 () = wait_until(look_again), if look_again.is_some() => {
-                    look_again = self.follow(*door.borrow_and_update(), None);
+                    look_again = self.follow(*admission.borrow_and_update(), None);
                     if look_again.is_none() {
-                        look_again = self.fails(edge.room.has_files().err());
+                        look_again = self.fails(shared.resources.headroom.has_files().err());
                     }
                     continue;
                 }
-                Ok(()) = door.changed() => {
-                    look_again = self.follow(*door.borrow_and_update(), look_again);
+                Ok(()) = admission.changed() => {
+                    look_again = self.follow(*admission.borrow_and_update(), look_again);
                     continue;
                 }
                 Ok(()) = live.changed() => {
                     let settings = live.borrow_and_update().clone();
                     self.adopt(&service, &settings);
-                    service = Arc::new(self.service(&edge, &settings.client_config, service.figures.clone()));
-                    look_again = self.follow(*door.borrow_and_update(), look_again);
+                    service = Arc::new(self.service(&shared, &settings.client_config, service.figures.clone()));
+                    look_again = self.follow(*admission.borrow_and_update(), look_again);
                     continue;
                 }
             };
             match accepted {
-                Ok((socket, origin)) => match edge.room.lets_in(&socket) {
+                Ok((socket, origin)) => match shared.resources.headroom.lets_in(&socket) {
                     Ok(()) => {
                         if look_again.is_some() {
                             look_again = self.fails(None);
@@ -237,7 +237,7 @@ impl Listener {
             None => true,
             // Its clients are told where else to go.
             Some(Shut::Leaving) => self.settings.refer,
-            Some(Shut::Apart | Shut::Starting | Shut::Fenced | Shut::Memory) => false,
+            Some(Shut::WrongCluster | Shut::Starting | Shut::Fenced | Shut::Memory) => false,
         };
         let bind = &self.settings.bind;
         match (opens, self.socket.is_open()) {
@@ -279,11 +279,11 @@ impl Listener {
     /// What is shared by the connections that come from now on.
     fn service(
         &self,
-        edge: &Arc<Edge>,
+        shared: &Arc<ClientContext>,
         client_config: &Arc<ClientConfig>,
         figures: Arc<ListenerFigures>,
     ) -> Service {
-        Service::new(&self.settings, edge.clone(), self.gate.clone(), client_config, figures)
+        Service::new(&self.settings, shared.clone(), self.gate.clone(), client_config, figures)
     }
 
     /// Takes over what may change while it runs. What it needs was read and checked before.
@@ -302,9 +302,9 @@ impl Listener {
     }
 
     fn replaced(&self, service: &Service) {
-        let edge = &service.edge;
-        edge.metrics.certificates_replaced.add(1);
-        edge.events.note(&NodeEvent::CertificatesReplaced(self.settings.name.clone()));
+        let shared = &service.shared;
+        shared.metrics.certificates_replaced.add(1);
+        shared.diagnostics.events.note(&NodeEvent::CertificatesReplaced(self.settings.name.clone()));
         tracing::info!(bind = %self.settings.bind, "new certificates are in force");
         self.tell_expiry(service);
     }
@@ -312,14 +312,14 @@ impl Listener {
     /// Looks for new certificates.
     fn renew(&mut self, service: &Service) {
         let Some(tls) = &mut self.tls else { return };
-        let edge = &service.edge;
+        let shared = &service.shared;
         match tls.look() {
             Look::Same => (),
             Look::Replaced => self.replaced(service),
             Look::Kept(error) => {
-                edge.metrics.certificates_kept.add(1);
+                shared.metrics.certificates_kept.add(1);
                 let event = NodeEvent::CertificatesKept(self.settings.name.clone(), error.to_string());
-                edge.events.note(&event);
+                shared.diagnostics.events.note(&event);
                 tracing::warn!(bind = %self.settings.bind, %error, "the old certificates stay in force: correct the files");
             }
         }
@@ -333,7 +333,7 @@ impl Listener {
 
     /// Gives a connection a task, or closes it.
     fn admit(&self, service: &Arc<Service>, connections: &mut JoinSet<()>, socket: Socket, origin: Origin) {
-        let now = service.edge.clock.now();
+        let now = service.shared.clock.now();
         let entered = service.gate.enter(now).and_then(|(place, mut pass)| {
             match (&self.settings.proxy, origin.address) {
                 (Some(proxy), Some(from)) => {
@@ -369,10 +369,10 @@ impl Listener {
                 // Whatever is around the task of a connection, or comes before it, costs memory as long as it lasts:
                 // most connections get it as it is.
                 if handshake.is_empty() {
-                    let (edge, config) = (service.edge.clone(), service.client_config.clone());
+                    let (shared, config) = (service.shared.clone(), service.client_config.clone());
                     let figures = service.figures.clone();
                     let transport = Transport::Plain(socket);
-                    connections.spawn(connection::serve(edge, config, transport, arrival, place, figures));
+                    connections.spawn(connection::serve(shared, config, transport, arrival, place, figures));
                 } else {
                     let shaking = Box::pin(shake_hands(service.clone(), handshake, socket, arrival));
                     connections.spawn(serve_after(shaking, service.clone(), place));
@@ -393,7 +393,7 @@ async fn wait_until(time: Option<Instant>) {
 
 /// What the connections of a listener share.
 struct Service {
-    edge: Arc<Edge>,
+    shared: Arc<ClientContext>,
     gate: Arc<Gate>,
     client_config: Arc<ClientConfig>,
     packet_bytes_max: usize,
@@ -405,7 +405,7 @@ struct Service {
 impl Service {
     fn new(
         settings: &ListenerSettings,
-        edge: Arc<Edge>,
+        shared: Arc<ClientContext>,
         gate: Arc<Gate>,
         client_config: &Arc<ClientConfig>,
         figures: Arc<ListenerFigures>,
@@ -430,24 +430,24 @@ impl Service {
                 .min(client_config.connection.connect_deadline),
             client_config,
             bind: settings.bind.clone(),
-            edge,
+            shared,
             figures,
         }
     }
 
     fn refused(&self, refusal: Refusal, origin: &Origin) {
-        self.edge.metrics.refused(refusal);
+        self.shared.metrics.refused(refusal);
         self.tell(None, origin, refusal.name(), &refusal.to_string());
     }
 
     /// Tells operators why somebody did not get as far as MQTT.
     fn tell(&self, client_id: Option<&str>, origin: &Origin, cause: &'static str, reason: &str) {
-        let now = self.edge.clock.now();
+        let now = self.shared.clock.now();
         let who = Who { client_id, address: origin.address, listener: &self.figures.name };
-        self.edge.client_log.refused(who, cause, reason, now);
+        self.shared.diagnostics.client_log.refused(who, cause, reason, now);
         let Some(client_id) = client_id else { return };
-        self.edge.traces.ended(client_id, false, reason);
-        self.edge.endings.note(Ended {
+        self.shared.diagnostics.packet_traces.ended(client_id, false, reason);
+        self.shared.diagnostics.disconnects.note(Ended {
             client_id: client_id.into(),
             address: origin.address,
             at: now,
@@ -487,10 +487,10 @@ type Shaking = Pin<Box<dyn Future<Output = Option<(Transport, Box<Arrival>)>> + 
 
 async fn serve_after(shaking: Shaking, service: Arc<Service>, place: Place) {
     let Some((transport, arrival)) = shaking.await else { return };
-    let (edge, config) = (service.edge.clone(), service.client_config.clone());
+    let (shared, config) = (service.shared.clone(), service.client_config.clone());
     let figures = service.figures.clone();
     drop(service);
-    connection::serve(edge, config, transport, arrival, place, figures).await;
+    connection::serve(shared, config, transport, arrival, place, figures).await;
 }
 
 /// Speaks what comes before MQTT within its time; says why when that fails.
@@ -501,7 +501,7 @@ async fn shake_hands(
     mut arrival: Box<Arrival>,
 ) -> Option<(Transport, Box<Arrival>)> {
     let mut pass = arrival.pass.take()?;
-    let arriving = arrive(handshake, socket, &mut arrival.origin, &mut pass, service.edge.clock);
+    let arriving = arrive(handshake, socket, &mut arrival.origin, &mut pass, service.shared.clock);
     let failure = match timeout(service.handshake_timeout, arriving).await {
         Ok(Ok(transport)) => {
             arrival.pass = Some(pass);
@@ -530,6 +530,6 @@ async fn shake_hands(
             HandshakeFailure::Timeout
         }
     };
-    service.edge.metrics.handshake_failed(failure);
+    service.shared.metrics.handshake_failed(failure);
     None
 }

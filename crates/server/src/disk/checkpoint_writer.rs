@@ -1,20 +1,20 @@
-//! The keeper thread: checkpoints, snapshots to install, incarnations.
+//! The checkpoint writer thread: checkpoints, snapshots to install, incarnations.
 //!
 //! Owns: the checkpoint store's writes and the identity file. Does not: touch the log; it asks the log writer.
 //! Invariants: what is reported is durable; a failed write ends the process at once with exit code 74; before a write it waits for
 //! room, and an identity that found none is written again.
-//! Limits: `KEEPER_JOBS_MAX` jobs; snapshots are sent by tasks of their own.
+//! Limits: `CHECKPOINT_JOBS_MAX` jobs; snapshots are sent by tasks of their own.
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
-use bytes::Bytes;
 use quorate_node::Event;
 use quorate_state::{BackupId, GroupId, Incarnation, LogIndex, NodeId};
-use quorate_storage::{AppliedMark, Bodies, CheckpointError, CheckpointStore, Disk, Identity};
+use quorate_storage::{AppliedMark, Bodies, CheckpointStore, Disk, Identity};
 
-use crate::disk::backup::views::Cuts;
-use crate::disk::disk_full::{Space, Stopping};
+use crate::disk::backup::views::BackupViews;
+use crate::disk::checkpoints::{fail, load};
+use crate::disk::disk_full::{DiskReserve, Stopping};
 use crate::disk::log_writer::LogJob;
 use crate::disk::snapshots::{SnapshotMessage, SnapshotSender, Staged};
 use crate::inbox::Inbox;
@@ -23,11 +23,8 @@ use crate::net::peer::Local;
 use crate::process::exit::{ExitCode, chain, stop_now};
 use crate::status::metrics::Metrics;
 
-/// Bytes of records read at once when a checkpoint is loaded.
-pub const LOAD_CHUNK_BYTES: usize = 1024 * 1024;
-
-/// Work for the keeper.
-pub enum KeeperJob {
+/// Work for the checkpoint writer.
+pub enum CheckpointJob {
     /// Write a checkpoint.
     Checkpoint {
         /// Group.
@@ -69,15 +66,15 @@ pub enum KeeperJob {
     Stop,
 }
 
-impl KeeperJob {
-    /// Whether the keeper has the log do something then that comes after all that was given to it before.
+impl CheckpointJob {
+    /// Whether the checkpoint writer has the log do something then that comes after all that was given to it before.
     pub fn comes_after_log(&self) -> bool {
-        matches!(self, KeeperJob::InstallSnapshot { .. } | KeeperJob::RemoveGroup(_))
+        matches!(self, CheckpointJob::InstallSnapshot { .. } | CheckpointJob::RemoveGroup(_))
     }
 }
 
-/// The keeper.
-pub struct Keeper {
+/// The checkpoint writer.
+pub struct CheckpointWriter {
     /// Checkpoints of all groups.
     pub checkpoints: Arc<dyn CheckpointStore>,
     /// Body files.
@@ -91,36 +88,36 @@ pub struct Keeper {
     /// Where the identity file is.
     pub disk: Arc<dyn Disk>,
     /// Room on that disk.
-    pub space: Arc<Space>,
+    pub reserve: Arc<DiskReserve>,
     /// What peers are told.
     pub local: Arc<Local>,
     /// The log writer.
     pub log: SyncSender<LogJob>,
     /// Parts of a backup.
-    pub cuts: Arc<Cuts>,
+    pub backup_views: Arc<BackupViews>,
     /// Reports.
     pub inbox: Arc<Inbox<Question>>,
     /// Counters.
     pub metrics: Arc<Metrics>,
 }
 
-impl Keeper {
+impl CheckpointWriter {
     /// Runs until told to stop, or until everyone who could tell is gone.
-    pub fn run(mut self, jobs: &Receiver<KeeperJob>) {
+    pub fn run(mut self, jobs: &Receiver<CheckpointJob>) {
         if let Err(Stopping) = self.work(jobs) {
             tracing::warn!("stopped while the disk was full: a checkpoint is not written");
             drop(self);
             // The worker and others end later, and may still hand something over.
-            while jobs.recv().is_ok_and(|job| !matches!(job, KeeperJob::Stop)) {}
+            while jobs.recv().is_ok_and(|job| !matches!(job, CheckpointJob::Stop)) {}
         }
     }
 
-    fn work(&mut self, jobs: &Receiver<KeeperJob>) -> Result<(), Stopping> {
+    fn work(&mut self, jobs: &Receiver<CheckpointJob>) -> Result<(), Stopping> {
         while let Ok(job) = jobs.recv() {
             match job {
-                KeeperJob::Checkpoint { group, index, term, conf_state, changes, keep_for } => {
+                CheckpointJob::Checkpoint { group, index, term, conf_state, changes, keep_for } => {
                     // The index store cannot go on after a write that found no room.
-                    self.space.wait_for(room_of(&changes))?;
+                    self.reserve.wait_for(room_of(&changes))?;
                     let mark = AppliedMark { index: index.0, term, conf_state };
                     let result = self.checkpoints.write(group.0, &mark, changes);
                     result.unwrap_or_else(|error| fail(&error));
@@ -130,20 +127,20 @@ impl Keeper {
                     }
                     self.inbox.report(Event::Checkpointed { group, index });
                 }
-                KeeperJob::SendSnapshot { to, group, message } => match &self.sender {
+                CheckpointJob::SendSnapshot { to, group, message } => match &self.sender {
                     Some(sender) => sender.send(to, group, message),
                     None => self.inbox.report(Event::SnapshotSent { to, group, delivered: false }),
                 },
-                KeeperJob::InstallSnapshot { group, index, term } => {
-                    self.space.wait_for(0)?;
+                CheckpointJob::InstallSnapshot { group, index, term } => {
+                    self.reserve.wait_for(0)?;
                     self.install(group, index, term);
                 }
-                KeeperJob::NewIncarnation => self.new_incarnation()?,
-                KeeperJob::RemoveGroup(group) => {
-                    self.space.wait_for(0)?;
+                CheckpointJob::NewIncarnation => self.new_incarnation()?,
+                CheckpointJob::RemoveGroup(group) => {
+                    self.reserve.wait_for(0)?;
                     self.remove(group);
                 }
-                KeeperJob::Stop => return Ok(()),
+                CheckpointJob::Stop => return Ok(()),
             }
         }
         Ok(())
@@ -152,7 +149,7 @@ impl Keeper {
     /// The checkpoint just written is a part of a backup.
     fn keep_part(&self, backup: BackupId, group: GroupId) {
         match self.checkpoints.view(group.0) {
-            Ok(Some(part)) => self.cuts.keep(backup, group, part),
+            Ok(Some(part)) => self.backup_views.keep(backup, group, part),
             Ok(None) => tracing::error!(group = group.0, "a checkpoint that was written is not there"),
             Err(error) => fail(&error),
         }
@@ -181,13 +178,13 @@ impl Keeper {
         let incarnation = loop {
             match self.identity.next_incarnation(self.disk.as_ref()) {
                 Ok(incarnation) => break Incarnation(incarnation),
-                Err(error) if error.is_no_space() => self.space.pause()?,
+                Err(error) if error.is_no_space() => self.reserve.pause()?,
                 Err(error) => stop_now(ExitCode::Disk, &chain(&error)),
             }
         };
         let tell = || self.local.update(|hello| hello.incarnation = incarnation);
         match &self.sender {
-            Some(sender) => sender.links.begin_anew(tell),
+            Some(sender) => sender.links.restart(tell),
             None => tell(),
         }
         tracing::warn!(incarnation = incarnation.0, "this node was declared down and begins anew");
@@ -218,34 +215,6 @@ fn room_of(changes: &[(Vec<u8>, Option<Vec<u8>>)]) -> u64 {
     u64::try_from(bytes.sum::<usize>()).unwrap_or(u64::MAX).saturating_mul(2)
 }
 
-/// All records of a group's checkpoint.
-pub fn load(store: &dyn CheckpointStore, group: GroupId) -> Result<Vec<(Bytes, Bytes)>, CheckpointError> {
-    let mut records = Vec::new();
-    if let Some(mut view) = store.view(group.0)? {
-        loop {
-            let chunk = view.next_chunk(LOAD_CHUNK_BYTES)?;
-            if chunk.is_empty() {
-                break;
-            }
-            records.extend(chunk);
-        }
-    }
-    Ok(records)
-}
-
-/// Ends the process: the index store takes nothing any more. What is damaged in it the next start decides about.
-pub fn fail(error: &CheckpointError) -> ! {
-    let code = match error {
-        CheckpointError::Version { .. } => ExitCode::Corrupt,
-        CheckpointError::Behind { .. } | CheckpointError::NotInstalling { .. } => ExitCode::Internal,
-        CheckpointError::Corrupt { .. }
-        | CheckpointError::Store { .. }
-        | CheckpointError::Open(_)
-        | CheckpointError::Injected { .. } => ExitCode::Disk,
-    };
-    stop_now(code, &chain(error))
-}
-
 #[cfg(test)]
 mod tests {
     use std::thread;
@@ -260,9 +229,9 @@ mod tests {
 
     const MIB: usize = 1 << 20;
 
-    /// Lets a keeper do its jobs on a disk that has room for so many MiB of a checkpoint, until `then` makes more or ends
+    /// Lets a checkpoint writer do its jobs on a disk that has room for so many MiB of a checkpoint, until `then` makes more or ends
     /// it; gives the mark and the incarnation that are durable then.
-    fn work(room_mib: u64, then: impl FnOnce(&MemoryDisk, &Space)) -> (Option<u64>, u64) {
+    fn work(room_mib: u64, then: impl FnOnce(&MemoryDisk, &DiskReserve)) -> (Option<u64>, u64) {
         let disk = MemoryDisk::new();
         let shared: Arc<dyn Disk> = Arc::new(disk.clone());
         let name = "n1".to_owned();
@@ -272,7 +241,7 @@ mod tests {
         identity.create(shared.as_ref()).unwrap();
         let (log, _) = Log::open(shared.clone(), LogOptions::default()).unwrap();
         let checkpoints = Arc::new(MemoryCheckpoints::new());
-        let space = Arc::new(Space::open(shared.clone(), 0));
+        let reserve = Arc::new(DiskReserve::open(shared.clone(), 0));
         let hello = Hello {
             link: LinkKind::Probe,
             cluster: name.clone(),
@@ -284,17 +253,17 @@ mod tests {
             incarnation: Incarnation(1),
             members: Vec::new(),
         };
-        let keeper = Keeper {
+        let checkpoint_writer = CheckpointWriter {
             checkpoints: checkpoints.clone(),
             bodies: log.bodies(),
             staged: Arc::default(),
             sender: None,
             identity,
             disk: shared.clone(),
-            space: space.clone(),
+            reserve: reserve.clone(),
             local: Arc::new(Local::new(hello)),
             log: sync_channel(1).0,
-            cuts: Arc::default(),
+            backup_views: Arc::default(),
             inbox: Arc::default(),
             metrics: Arc::default(),
         };
@@ -303,15 +272,21 @@ mod tests {
         let (sender, jobs) = sync_channel(1);
         let changes = vec![(vec![1], Some(vec![7; MIB]))];
         let (group, index, conf_state) = (GroupId(1), LogIndex(5), Vec::new());
-        let checkpoint = KeeperJob::Checkpoint { group, index, term: 1, conf_state, changes, keep_for: None };
-        let working = thread::spawn(move || keeper.run(&jobs));
-        // Not all fit into the queue: they are taken also when the keeper has given up.
+        let checkpoint =
+            CheckpointJob::Checkpoint { group, index, term: 1, conf_state, changes, keep_for: None };
+        let working = thread::spawn(move || checkpoint_writer.run(&jobs));
+        // Not all fit into the queue: they are taken also when the checkpoint writer has given up.
         let giving = thread::spawn(move || {
-            for job in [checkpoint, KeeperJob::NewIncarnation, KeeperJob::NewIncarnation, KeeperJob::Stop] {
+            for job in [
+                checkpoint,
+                CheckpointJob::NewIncarnation,
+                CheckpointJob::NewIncarnation,
+                CheckpointJob::Stop,
+            ] {
                 sender.send(job).unwrap();
             }
         });
-        then(&disk, &space);
+        then(&disk, &reserve);
         giving.join().unwrap();
         working.join().unwrap();
         let mark = checkpoints.mark(1).unwrap().map(|mark| mark.index);
@@ -322,6 +297,6 @@ mod tests {
     fn checkpoint_waits_for_room_for_itself_and_the_rest_or_for_the_end() {
         assert_eq!(work(3, |_, _| ()), (Some(5), 3), "there is room");
         assert_eq!(work(1, |disk, _| disk.limit_capacity(None)), (Some(5), 3), "later");
-        assert_eq!(work(1, |_, space| space.stop()), (None, 1), "never");
+        assert_eq!(work(1, |_, reserve| reserve.stop()), (None, 1), "never");
     }
 }

@@ -15,8 +15,8 @@ use quorate_state::{GroupId, LogIndex};
 use quorate_storage::carry::CarryError;
 use quorate_storage::{Bodies, DropOutcome, LogStatus, SegmentRange, SlowGroups};
 
-use crate::disk::backup::views::Cuts;
-use crate::disk::disk_full::Space;
+use crate::disk::backup::views::BackupViews;
+use crate::disk::disk_full::DiskReserve;
 use crate::disk::log_writer::{LogJob, Shortening};
 use crate::inbox::Inbox;
 use crate::inbox::question::{LiveIndex, Question, ask};
@@ -45,9 +45,9 @@ pub struct Compaction {
     /// Body files.
     pub bodies: Bodies,
     /// Room on the disk.
-    pub space: Arc<Space>,
+    pub reserve: Arc<DiskReserve>,
     /// Parts of a backup that are kept.
-    pub cuts: Arc<Cuts>,
+    pub backup_views: Arc<BackupViews>,
     /// Counters.
     pub metrics: Arc<Metrics>,
 }
@@ -116,7 +116,7 @@ impl Compaction {
         if let Err(error) = carry.copy_bodies(&needed) {
             if matches!(&error, CarryError::Write(error) if error.is_no_space()) {
                 // Nothing was dropped, and what was copied is not copied again: the next look goes on from there.
-                self.space.give_back();
+                self.reserve.give_back();
                 return Ok(false);
             }
             stop_now(ExitCode::Disk, &chain(&error));
@@ -156,7 +156,7 @@ impl Compaction {
     /// Whether a body is alive, or part of a backup may refer to it. The worker is asked first: what it says to be dead it
     /// says after it has told of the cuts that it applied before.
     fn is_needed(&self, live: &LiveIndex, group: u32, index: u64) -> bool {
-        live.contains(GroupId(group), LogIndex(index)) || self.cuts.are_kept()
+        live.contains(GroupId(group), LogIndex(index)) || self.backup_views.are_kept()
     }
 
     fn log<T>(&self, job: impl FnOnce(SyncSender<T>) -> Shortening) -> Result<T, Ended> {

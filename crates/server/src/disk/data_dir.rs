@@ -28,7 +28,7 @@ use quorate_storage::{
 use rustls::crypto::SecureRandom;
 
 use crate::disk::backup::restored::{Restored, RestoredError};
-use crate::disk::checkpoint_writer::load;
+use crate::disk::checkpoints::load;
 use crate::disk::damaged::{self, Damaged, DamagedError};
 use crate::disk::founding::{Founding, FoundingError, Settings};
 use crate::limits::LOG_KEPT_BYTES;
@@ -257,7 +257,7 @@ pub struct DataFolder {
     /// What is damaged, from when it was found until the node has joined anew.
     pub damaged: Option<Damaged>,
     /// What was damaged, if this start has joined anew for it.
-    pub joined_anew: Option<Damaged>,
+    pub rejoined: Option<Damaged>,
     /// Most memory for recent log entries, whatever is configured.
     pub cache_bytes_max: u64,
     path: PathBuf,
@@ -364,7 +364,7 @@ impl DataFolder {
             founding,
             restored,
             damaged,
-            joined_anew: None,
+            rejoined: None,
             cache_bytes_max: u64::MAX,
             path: path.to_owned(),
             lock: Arc::new(lock),
@@ -557,7 +557,7 @@ impl DataFolder {
     }
 
     /// Sets aside what is damaged and takes the new identity. Broken off, it is done again: control knows the new disk by then.
-    pub fn begin_anew(
+    pub fn rejoin(
         &mut self,
         damaged: &Damaged,
         id: NodeId,
@@ -573,7 +573,7 @@ impl DataFolder {
         self.identity.cluster_id = crate::disk::founding::hex(&founding.cluster_id());
         self.take_identity(id, founding, settings)?;
         damaged.settle(&self.path)?;
-        self.joined_anew = self.damaged.take();
+        self.rejoined = self.damaged.take();
         Ok(())
     }
 

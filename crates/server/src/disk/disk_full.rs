@@ -1,6 +1,6 @@
-//! The last room on the disk of the data: a reserve for a full disk, and waiting for room before writes that must not fail.
+//! A full disk: the reserve file is released, and writes that must not fail wait for free space.
 //!
-//! Owns: the file `reserve`, [`Space`]. Does not: write anything else, or decide whether clients may publish; see `room.rs`.
+//! Owns: the file `reserve`, [`DiskReserve`]. Does not: write anything else, or decide whether clients may publish; see `status::headroom`.
 //! Invariants: the reserve is given back before anything waits for room, and made anew only when there is plenty; a wait ends when
 //! the node stops.
 //! Limits: `storage.disk_reserve_bytes`, `DISK_KEPT_BYTES`, `FULL_DISK_PAUSE`.
@@ -23,7 +23,7 @@ const RESERVE: &str = "reserve";
 pub struct Stopping;
 
 /// The last room on a disk.
-pub struct Space {
+pub struct DiskReserve {
     disk: Arc<dyn Disk>,
     reserve_bytes: u64,
     /// Whether the reserve is there.
@@ -31,12 +31,13 @@ pub struct Space {
     stopping: AtomicBool,
 }
 
-impl Space {
+impl DiskReserve {
     /// For a data folder that may have a reserve. One that is there already is given back at once when the disk has little
     /// room: the start itself writes.
-    pub fn open(disk: Arc<dyn Disk>, reserve_bytes: u64) -> Space {
+    pub fn open(disk: Arc<dyn Disk>, reserve_bytes: u64) -> DiskReserve {
         let held = disk.list("").is_ok_and(|names| names.iter().any(|name| name == RESERVE));
-        let space = Space { disk, reserve_bytes, held: Mutex::new(held), stopping: AtomicBool::new(false) };
+        let space =
+            DiskReserve { disk, reserve_bytes, held: Mutex::new(held), stopping: AtomicBool::new(false) };
         if held && (reserve_bytes == 0 || !space.has(reserve_bytes)) {
             space.give_back();
         }
@@ -159,7 +160,7 @@ mod tests {
     fn reserve_is_given_back_once_and_made_again_when_there_is_plenty() {
         let disk = MemoryDisk::new();
         disk.limit_capacity(Some(100 * MIB));
-        let space = Space::open(Arc::new(disk.clone()), 8 * MIB);
+        let space = DiskReserve::open(Arc::new(disk.clone()), 8 * MIB);
         let free = || disk.usage().unwrap().available_bytes;
         assert!(!space.give_back(), "there is none yet");
         space.renew(free(), 93 * MIB);
@@ -175,7 +176,7 @@ mod tests {
     #[test]
     fn reserve_is_found_again_and_given_back_where_a_start_has_no_room() {
         let disk = MemoryDisk::new();
-        let open = || Space::open(Arc::new(disk.clone()), 8 * MIB);
+        let open = || DiskReserve::open(Arc::new(disk.clone()), 8 * MIB);
         open().renew(u64::MAX, 0);
         assert!(open().give_back(), "found");
         open().renew(u64::MAX, 0);
@@ -188,7 +189,7 @@ mod tests {
     async fn start_waits_for_room_or_for_the_end() {
         let disk = MemoryDisk::new();
         disk.limit_capacity(Some(DISK_KEPT_BYTES - 1));
-        let space = Space::open(Arc::new(disk.clone()), 0);
+        let space = DiskReserve::open(Arc::new(disk.clone()), 0);
         let (stop, told) = watch::channel(false);
         tokio::select! {
             biased;
@@ -206,7 +207,7 @@ mod tests {
     #[test]
     fn wait_takes_the_reserve_and_ends_with_room_or_with_the_node() {
         let disk = MemoryDisk::new();
-        let space = Arc::new(Space::open(Arc::new(disk.clone()), 8 * MIB));
+        let space = Arc::new(DiskReserve::open(Arc::new(disk.clone()), 8 * MIB));
         space.renew(u64::MAX, 0);
         disk.limit_capacity(Some(8 * MIB + DISK_KEPT_BYTES));
         assert!(!space.has(8 * MIB));

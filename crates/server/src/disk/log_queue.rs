@@ -15,8 +15,8 @@ use std::time::{Duration, Instant};
 
 use quorate_node::action::LogRecord;
 
-use crate::disk::log_writer::LogJob;
-use crate::inbox::heartbeat::WorkerBeat;
+use crate::disk::log_writer::{LogJob, QueuedBytes};
+use crate::inbox::heartbeat::Heartbeat;
 use crate::limits::{LOG_QUEUE_BYTES_MAX, LOG_WAIT_MAX};
 use crate::process::exit::{ExitCode, stop_now};
 
@@ -26,24 +26,11 @@ const LOOK_EVERY: Duration = Duration::from_millis(1);
 /// The queue.
 pub struct LogQueue {
     jobs: SyncSender<LogJob>,
-    beat: Arc<WorkerBeat>,
+    beat: Arc<Heartbeat>,
     waiting: Option<Waiting>,
     is_full: bool,
     /// Bytes that are on their way to the writer.
     queued: Arc<AtomicUsize>,
-}
-
-/// What a batch counts for until the writer has taken it.
-#[derive(Default)]
-pub struct QueuedBytes {
-    bytes: usize,
-    all: Arc<AtomicUsize>,
-}
-
-impl Drop for QueuedBytes {
-    fn drop(&mut self) {
-        self.all.fetch_sub(self.bytes, Ordering::Relaxed);
-    }
 }
 
 /// Batches that are to be appended as one.
@@ -65,7 +52,7 @@ fn bytes_of(record: &LogRecord) -> usize {
 
 impl LogQueue {
     /// Before this writer.
-    pub fn new(jobs: SyncSender<LogJob>, beat: Arc<WorkerBeat>) -> LogQueue {
+    pub fn new(jobs: SyncSender<LogJob>, beat: Arc<Heartbeat>) -> LogQueue {
         LogQueue { jobs, beat, waiting: None, is_full: false, queued: Arc::default() }
     }
 
@@ -180,7 +167,7 @@ mod tests {
 
     fn queue(room: usize) -> (LogQueue, Receiver<LogJob>) {
         let (jobs, taken) = sync_channel(room);
-        (LogQueue::new(jobs, Arc::new(WorkerBeat::new(Clock::start()))), taken)
+        (LogQueue::new(jobs, Arc::new(Heartbeat::new(Clock::start()))), taken)
     }
 
     /// Ticket, indexes and whether to sync of the next job, if there is one.

@@ -11,7 +11,7 @@ use quorate_node::consensus::log::{LogSource, StoredEntry};
 use quorate_state::{GroupId, LogIndex};
 use quorate_storage::{LogReader, ReadError};
 
-use crate::inbox::heartbeat::WorkerBeat;
+use crate::inbox::heartbeat::Heartbeat;
 use crate::process::exit::{ExitCode, stop_now};
 
 /// The log of this node for reading.
@@ -19,7 +19,7 @@ pub struct StoredLog {
     /// The log.
     pub reader: LogReader,
     /// The sign of life of the worker, which reads.
-    pub beat: Arc<WorkerBeat>,
+    pub beat: Arc<Heartbeat>,
 }
 
 impl LogSource for StoredLog {

@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender};
 use std::thread::{self, JoinHandle};
 use std::time::Instant;
@@ -20,8 +21,7 @@ use quorate_storage::{
     SlowGroups, Spare,
 };
 
-use crate::disk::disk_full::{Space, Stopping};
-use crate::disk::log_queue::QueuedBytes;
+use crate::disk::disk_full::{DiskReserve, Stopping};
 use crate::inbox::Inbox;
 use crate::inbox::question::Question;
 use crate::limits::FULL_DISK_PAUSE;
@@ -100,7 +100,7 @@ pub struct LogWriter {
     log: Log,
     inbox: Arc<Inbox<Question>>,
     metrics: Arc<Metrics>,
-    space: Arc<Space>,
+    reserve: Arc<DiskReserve>,
     records: Vec<Record>,
     bytes: usize,
     ticket: u64,
@@ -115,11 +115,11 @@ impl LogWriter {
         log: Log,
         inbox: Arc<Inbox<Question>>,
         metrics: Arc<Metrics>,
-        space: Arc<Space>,
+        reserve: Arc<DiskReserve>,
         shortenings: Receiver<Shortening>,
     ) -> Self {
         let (records, bytes, ticket, wants_sync, spare) = (Vec::new(), 0, 0, false, None);
-        LogWriter { log, inbox, metrics, space, records, bytes, ticket, wants_sync, spare, shortenings }
+        LogWriter { log, inbox, metrics, reserve, records, bytes, ticket, wants_sync, spare, shortenings }
     }
 
     /// Runs until told to stop, or until everyone who could tell is gone.
@@ -230,7 +230,7 @@ impl LogWriter {
                     self.metrics.log_waits_for_space.set(0);
                     return Ok(());
                 }
-                Err(LogError::NoSpace { .. }) if self.space.give_back() => (),
+                Err(LogError::NoSpace { .. }) if self.reserve.give_back() => (),
                 Err(LogError::NoSpace { bytes }) => {
                     self.metrics.log_waits_for_space.set(1);
                     if !told {
@@ -252,9 +252,9 @@ impl LogWriter {
         match self.shortenings.recv_timeout(FULL_DISK_PAUSE) {
             Ok(job) => self.shorten(job),
             Err(RecvTimeoutError::Timeout) => (),
-            Err(RecvTimeoutError::Disconnected) => return self.space.pause(),
+            Err(RecvTimeoutError::Disconnected) => return self.reserve.pause(),
         }
-        self.space.check()
+        self.reserve.check()
     }
 
     /// Lets another thread fill the next segment with zeros, so that no append waits for it.
@@ -352,6 +352,19 @@ fn fail(error: &LogError) -> ! {
     stop_now(code, &chain(error))
 }
 
+/// What a batch counts for until the writer has taken it.
+#[derive(Default)]
+pub struct QueuedBytes {
+    pub(super) bytes: usize,
+    pub(super) all: Arc<AtomicUsize>,
+}
+
+impl Drop for QueuedBytes {
+    fn drop(&mut self) {
+        self.all.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::mpsc::sync_channel;
@@ -380,8 +393,8 @@ mod tests {
         LogJob::Append { ticket, records, sync, queued: QueuedBytes::default() }
     }
 
-    fn space() -> Arc<Space> {
-        Arc::new(Space::open(Arc::new(MemoryDisk::new()), 0))
+    fn reserve() -> Arc<DiskReserve> {
+        Arc::new(DiskReserve::open(Arc::new(MemoryDisk::new()), 0))
     }
 
     #[test]
@@ -391,8 +404,8 @@ mod tests {
             let options = LogOptions { segment_bytes: 8 << 10, spare_segments: 0, ..LogOptions::default() };
             let (log, _) = Log::open(Arc::new(disk.clone()), options).unwrap();
             let reader = log.reader();
-            let space = Arc::new(Space::open(Arc::new(disk.clone()), 1 << 20));
-            space.renew(u64::MAX, 0);
+            let reserve = Arc::new(DiskReserve::open(Arc::new(disk.clone()), 1 << 20));
+            reserve.renew(u64::MAX, 0);
             // The reserve is enough for some segments, but not for all.
             let used = u64::MAX - disk.usage().unwrap().available_bytes;
             disk.limit_capacity(Some(used));
@@ -402,16 +415,16 @@ mod tests {
                 let (records, sync) = (vec![entry(number)], number == 20_000);
                 sender.send(append(number, records, sync)).unwrap();
             }
-            let writer = LogWriter::new(log, inbox, metrics.clone(), space.clone(), sync_channel(1).1);
+            let writer = LogWriter::new(log, inbox, metrics.clone(), reserve.clone(), sync_channel(1).1);
             let writing = thread::spawn(move || writer.run(&jobs));
             let begun = Instant::now();
             while metrics.log_waits_for_space.value() == 0 {
                 assert!(begun.elapsed() < WAIT_MAX, "it does not wait");
                 thread::yield_now();
             }
-            assert!(!space.give_back(), "the reserve went first");
+            assert!(!reserve.give_back(), "the reserve went first");
             if stops {
-                space.stop();
+                reserve.stop();
             } else {
                 disk.limit_capacity(None);
             }
@@ -447,8 +460,8 @@ mod tests {
             sender.send(LogJob::Stop).unwrap();
         });
         let (asks, asked) = sync_channel(1);
-        let space = Arc::new(Space::open(Arc::new(disk), 0));
-        let writer = LogWriter::new(log, inbox, metrics.clone(), space, asked);
+        let reserve = Arc::new(DiskReserve::open(Arc::new(disk), 0));
+        let writer = LogWriter::new(log, inbox, metrics.clone(), reserve, asked);
         let writing = thread::spawn(move || writer.run(&jobs));
         let mut dropped = 0;
         let begun = Instant::now();
@@ -486,8 +499,8 @@ mod tests {
         sender.send(LogJob::Stop).unwrap();
         let ((asks, asked), (answer, answered)) = (sync_channel(1), sync_channel(1));
         asks.send(Shortening::Look(answer)).unwrap();
-        let space = Arc::new(Space::open(Arc::new(disk.clone()), 0));
-        let writer = LogWriter::new(log, Arc::new(Inbox::default()), Arc::default(), space, asked);
+        let reserve = Arc::new(DiskReserve::open(Arc::new(disk.clone()), 0));
+        let writer = LogWriter::new(log, Arc::new(Inbox::default()), Arc::default(), reserve, asked);
         let writing = thread::spawn(move || writer.run(&jobs));
         // Whoever would make room does nothing before the answer.
         answered.recv_timeout(WAIT_MAX).expect("an answer while the disk is full");
@@ -507,7 +520,7 @@ mod tests {
         asks.send(Shortening::Look(answer)).unwrap();
         sender.send(LogJob::Shorten).unwrap();
         sender.send(LogJob::Stop).unwrap();
-        let writer = LogWriter::new(log, Arc::new(Inbox::default()), metrics.clone(), space(), asked);
+        let writer = LogWriter::new(log, Arc::new(Inbox::default()), metrics.clone(), reserve(), asked);
         let writing = thread::spawn(move || writer.run(&jobs));
         let begun = Instant::now();
         while metrics.sync_underway().is_none() {
@@ -531,7 +544,7 @@ mod tests {
             sender.send(append(number, vec![entry(number)], number == 2)).unwrap();
         }
         sender.send(LogJob::Stop).unwrap();
-        LogWriter::new(log, inbox.clone(), metrics.clone(), space(), sync_channel(1).1).run(&jobs);
+        LogWriter::new(log, inbox.clone(), metrics.clone(), reserve(), sync_channel(1).1).run(&jobs);
         assert_eq!(metrics.log_syncs.value(), 1);
         assert_eq!(reader.last_index(1), 3);
         let mut batch = Batch::default();

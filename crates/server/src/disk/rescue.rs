@@ -27,9 +27,9 @@ use crate::disk::backup::part::put_all;
 use crate::disk::backup::verify::{self, Summary, VerifyError};
 use crate::disk::data_dir::random;
 use crate::disk::founding::{Founding, hex};
-use crate::disk::rescue::remains::{Found, Remains, RemainsError};
+use crate::disk::rescue::remains::{FolderReport, Found, Remains, RemainsError};
+use crate::process::clock::unix_ms;
 use crate::process::exit::ExitCode;
-use crate::status::events::unix_ms;
 
 /// What was put together.
 #[derive(Serialize, Debug)]
@@ -41,17 +41,6 @@ pub struct Rescued {
     pub folders: Vec<FolderReport>,
     /// All groups.
     pub groups: Vec<GroupReport>,
-}
-
-/// A data folder that was read.
-#[derive(Serialize, Debug)]
-pub struct FolderReport {
-    /// Where it is.
-    pub folder: PathBuf,
-    /// Name of its node.
-    pub node: String,
-    /// What is damaged in it.
-    pub damage: Vec<String>,
 }
 
 /// A group as it is in the file.

@@ -1,7 +1,7 @@
 //! Snapshots on their way between nodes, each on a connection of its own.
 //!
 //! Owns: sending a group's checkpoint with the bodies it refers to, receiving and staging one.
-//! Does not: put it in force in a node that works; the keeper does when the node says so. A start does it by [`Install::commit`].
+//! Does not: put it in force in a node that works; the checkpoint writer does when the node says so. A start does it by [`Install::commit`].
 //! Invariants: what is staged is complete and checked; a new snapshot of a group replaces one that was only staged, and none that is
 //! to be installed.
 //! Limits: chunks of `CHUNK_BYTES` or one body, within `FRAME_BYTES_MAX`; at most `SENDS_MAX` at once.
@@ -20,15 +20,14 @@ use quorate_storage::snapshot::{Chunk, Content};
 use quorate_storage::{AppliedMark, Bodies, CheckpointError, CheckpointStore, LogReader};
 use tokio::sync::Semaphore;
 
-use crate::disk::checkpoint_writer;
-use crate::disk::disk_full::Space;
+use crate::disk::checkpoints;
+use crate::disk::disk_full::DiskReserve;
 use crate::inbox::Inbox;
 use crate::inbox::question::{LIVE_BLOCK_ENTRIES, LiveIndex, Question, ask};
 use crate::limits::FRAME_BYTES_MAX;
 use crate::net::frame::FrameKind;
 use crate::net::hello::LinkKind;
 use crate::net::peer::{Links, PeerConnection, PeerError};
-use crate::peers::receiver::PeerReceiver;
 use crate::process::exit::{ExitCode, chain, stop_now};
 use crate::status::metrics::Metrics;
 
@@ -89,7 +88,7 @@ pub struct SnapshotSender {
     /// What is sent.
     pub source: SnapshotSource,
     /// Links.
-    pub links: Arc<Links<PeerReceiver>>,
+    pub links: Arc<Links>,
     /// Counters.
     pub metrics: Arc<Metrics>,
     /// Where tasks run.
@@ -278,7 +277,7 @@ pub struct Install {
     /// Bodies.
     pub bodies: Bodies,
     /// Room on the disk.
-    pub space: Arc<Space>,
+    pub reserve: Arc<DiskReserve>,
 }
 
 /// Receives snapshots and stages them.
@@ -318,7 +317,7 @@ impl Progress {
 /// A store that failed takes nothing any more, and a node that waits for its first snapshot writes no checkpoint that would tell.
 fn refused(error: CheckpointError) -> SnapshotError {
     match error {
-        CheckpointError::Store { .. } | CheckpointError::Injected { .. } => checkpoint_writer::fail(&error),
+        CheckpointError::Store { .. } | CheckpointError::Injected { .. } => checkpoints::fail(&error),
         other => SnapshotError::Storage(chain(&other)),
     }
 }
@@ -327,8 +326,8 @@ impl Install {
     /// Decodes a chunk, if there is room for what it holds.
     fn decode(&self, payload: &Bytes) -> Result<Chunk, SnapshotError> {
         let bytes = u64::try_from(payload.len()).unwrap_or(u64::MAX);
-        if !self.space.has(bytes.saturating_mul(2)) {
-            self.space.give_back();
+        if !self.reserve.has(bytes.saturating_mul(2)) {
+            self.reserve.give_back();
             return Err(SnapshotError::NoSpace);
         }
         Chunk::decode(payload).map_err(|_| SnapshotError::Content("a chunk does not decode"))
@@ -462,7 +461,7 @@ impl SnapshotReceiver {
     fn store(&self, progress: &mut Progress, payload: &Bytes) -> Result<(), SnapshotError> {
         let chunk = self.install.decode(payload)?;
         if progress.group.is_none() {
-            // One that was received whole may be on its way to the keeper: it must still be there when it arrives.
+            // One that was received whole may be on its way to the checkpoint writer: it must still be there when it arrives.
             let group = GroupId(chunk.group);
             if ask(&self.inbox, |answer| Question::Installing { group, answer }).unwrap_or(true) {
                 return Err(SnapshotError::Installing);

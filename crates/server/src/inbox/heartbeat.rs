@@ -1,6 +1,6 @@
 //! A sign of life of the worker: when it last began a turn, and whether it waits for the disk.
 //!
-//! Owns: [`WorkerBeat`]. Does not: judge how long is too long; `admin::health` does.
+//! Owns: [`Heartbeat`]. Does not: judge how long is too long; `watch::health` does.
 //! Invariants: a worker that waits for the disk is not silent, however long that takes: it is the disk that does not answer, and a
 //! process that is started anew would wait as well. Only the worker writes.
 
@@ -10,17 +10,17 @@ use std::time::Duration;
 use crate::process::clock::Clock;
 
 /// When the worker last showed that it works.
-pub struct WorkerBeat {
+pub struct Heartbeat {
     clock: Clock,
     /// In milliseconds of `clock`.
     at_ms: AtomicU64,
     waits_for_disk: AtomicBool,
 }
 
-impl WorkerBeat {
+impl Heartbeat {
     /// Of a worker that starts now.
-    pub fn new(clock: Clock) -> WorkerBeat {
-        let beat = WorkerBeat { clock, at_ms: AtomicU64::new(0), waits_for_disk: AtomicBool::new(false) };
+    pub fn new(clock: Clock) -> Heartbeat {
+        let beat = Heartbeat { clock, at_ms: AtomicU64::new(0), waits_for_disk: AtomicBool::new(false) };
         beat.beat();
         beat
     }
@@ -62,7 +62,7 @@ mod tests {
 
     #[test]
     fn wait_for_the_disk_is_no_silence_and_its_end_is_a_sign_of_life() {
-        let beat = WorkerBeat::new(Clock::start());
+        let beat = Heartbeat::new(Clock::start());
         let silent = |limit: Duration| {
             while beat.silent_for() < limit {
                 std::thread::yield_now();

@@ -15,10 +15,8 @@ use quorate_state::{ConnId, GroupId, Incarnation, LogIndex, ShareInfo};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use crate::admin::NoAnswer;
 use crate::inbox::Inbox;
 use crate::limits::ADMIN_ANSWER_TIMEOUT;
-use crate::worker::router::Edge;
 
 /// Entries per answer about what is alive: below a millisecond for the worker.
 pub const LIVE_BLOCK_ENTRIES: u64 = 8192;
@@ -89,12 +87,16 @@ pub enum Question {
 /// Reads the node at a time and sends what it found to whoever waits.
 pub type Look = Box<dyn FnOnce(&Node, Duration) + Send>;
 
+/// The worker did not answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NoAnswer;
+
 /// Has the worker look at the node, and waits for what was found.
 pub async fn look<T: Send + 'static>(
-    edge: &Edge,
+    inbox: &Inbox<Question>,
     look: impl FnOnce(&Node, Duration) -> T + Send + 'static,
 ) -> Result<T, NoAnswer> {
-    ask_edge(edge, |answer| {
+    ask_bounded(inbox, |answer| {
         // Whoever asked may have gone: the answer is then for nobody.
         Question::Look(Box::new(move |node, now| drop(answer.send(look(node, now)))))
     })
@@ -102,20 +104,23 @@ pub async fn look<T: Send + 'static>(
 }
 
 /// Asks the worker on behalf of a request.
-pub async fn ask_edge<T>(
-    edge: &Edge,
+pub async fn ask_bounded<T>(
+    inbox: &Inbox<Question>,
     question: impl FnOnce(oneshot::Sender<T>) -> Question,
 ) -> Result<T, NoAnswer> {
     let (sender, receiver) = oneshot::channel();
-    edge.inbox.ask(question(sender)).map_err(|_| NoAnswer)?;
+    inbox.ask(question(sender)).map_err(|_| NoAnswer)?;
     timeout(ADMIN_ANSWER_TIMEOUT, receiver).await.map_err(|_| NoAnswer)?.map_err(|_| NoAnswer)
 }
 
 /// Asks the worker on behalf of the node itself: a task that asks one question at a time. `None` when it does not answer in
 /// time.
-pub async fn ask_own<T>(edge: &Edge, question: impl FnOnce(oneshot::Sender<T>) -> Question) -> Option<T> {
+pub async fn ask_own<T>(
+    inbox: &Inbox<Question>,
+    question: impl FnOnce(oneshot::Sender<T>) -> Question,
+) -> Option<T> {
     let (answer, answered) = oneshot::channel();
-    edge.inbox.ask_own(question(answer)).ok()?;
+    inbox.ask_own(question(answer)).ok()?;
     timeout(ADMIN_ANSWER_TIMEOUT, answered).await.ok()?.ok()
 }
 

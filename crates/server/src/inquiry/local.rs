@@ -6,11 +6,12 @@
 
 use std::collections::BTreeMap;
 
+use data_encoding::BASE64;
 use quorate_api::{QueueLength, RetainedMessage, RetainedSummary, SessionSummary, SlowConsumer};
 use quorate_codec::{PublishProperties, Text, TopicFilter, TopicName};
 use quorate_node::limits::LISTING_BODIES_MAX;
 use quorate_node::node::{
-    BacklogRow, Node, RetainedRow, SessionFilter, SessionRow, Slice, SubscriptionFilter, SubscriptionKey,
+    BacklogRow, RetainedRow, SessionFilter, SessionRow, Slice, SubscriptionFilter, SubscriptionKey,
     SubscriptionRow,
 };
 use quorate_node::routing::OwnSubscription;
@@ -18,56 +19,51 @@ use quorate_state::command::SubscribeFilter;
 use quorate_state::{ConnId, GroupId, Incarnation, LogIndex, NodeId, Owner, SessionId};
 use tokio::time::{Instant, timeout_at};
 
-use crate::admin::{NoAnswer, sessions};
-use crate::base64;
-use crate::inbox::question::{Question, ask_edge, look};
-use crate::inquiry::{
+use crate::inbox::question::{NoAnswer, Question, ask_bounded, look};
+use crate::inquiry::context::{InquiryContext, Names, ask_peer, names};
+use crate::inquiry::message::{
     Answer, ConnectionFound, ConnectionWanted, Inquiry, Rows, SessionHolder, SessionsWanted,
-    SubscriptionFound, SubscriptionPlace, SubscriptionTerms, SubscriptionsWanted, ask_peer, order_of, usage,
-    walk,
+    SubscriptionFound, SubscriptionPlace, SubscriptionTerms, SubscriptionsWanted, order_of,
 };
+use crate::inquiry::{session, usage, walk};
 use crate::limits::{ADMIN_NAMES_BYTES_MAX, ADMIN_TOP_MAX, AGES_TIME};
-use crate::worker::router::Edge;
 
 /// Group and log index.
 type EntryPlace = (u32, u64);
 
-/// Names of the nodes by their identities.
-pub type Names = BTreeMap<NodeId, String>;
-
 /// Answers an inquiry from what is here.
-pub async fn answer(edge: &Edge, inquiry: Inquiry) -> Answer {
-    try_answer(edge, inquiry).await.unwrap_or(Answer::Busy)
+pub async fn answer(context: &InquiryContext, inquiry: Inquiry) -> Answer {
+    try_answer(context, inquiry).await.unwrap_or(Answer::Busy)
 }
 
-async fn try_answer(edge: &Edge, inquiry: Inquiry) -> Result<Answer, NoAnswer> {
+async fn try_answer(context: &InquiryContext, inquiry: Inquiry) -> Result<Answer, NoAnswer> {
     let order = order_of(&inquiry);
     Ok(match inquiry {
         Inquiry::Sessions { groups, filter, after, max } => {
-            Answer::Sessions(list_sessions(edge, ids(groups), filter, after, max).await?)
+            Answer::Sessions(list_sessions(context, ids(groups), filter, after, max).await?)
         }
         Inquiry::Subscriptions { groups, wanted, after, max } => {
-            match list_subscriptions(edge, ids(groups), wanted, after, max).await? {
+            match list_subscriptions(context, ids(groups), wanted, after, max).await? {
                 Some(rows) => Answer::Subscriptions(rows),
                 None => Answer::Unknown,
             }
         }
         Inquiry::OfConnections { connections, wanted, max } => match subscription_filter(wanted) {
-            Some(filter) => Answer::OfConnections(of_connections(edge, connections, &filter, max)),
+            Some(filter) => Answer::OfConnections(of_connections(context, connections, &filter, max)),
             None => Answer::Unknown,
         },
         Inquiry::Retained { groups, filter, after, max } => {
-            match list_retained(edge, ids(groups), filter, after, max).await? {
+            match list_retained(context, ids(groups), filter, after, max).await? {
                 Some(rows) => Answer::Retained(rows),
                 None => Answer::Unknown,
             }
         }
-        Inquiry::RetainedMessage { topic } => retained_message(edge, topic).await?,
+        Inquiry::RetainedMessage { topic } => retained_message(context, topic).await?,
         Inquiry::Queues { groups, prefix, top, .. } => {
             let top = top.min(ADMIN_TOP_MAX);
-            let (rows, whole) = walk::backlogs(edge, ids(groups), order, prefix, top).await?;
-            let ages = ages(edge, &rows, |row| row.oldest_queued).await?;
-            let names = look(edge, |node, _| names(node)).await?;
+            let (rows, whole) = walk::backlogs(context, ids(groups), order, prefix, top).await?;
+            let ages = ages(context, &rows, |row| row.oldest_queued).await?;
+            let names = look(&context.inbox, |node, _| names(node)).await?;
             let rows = rows.iter().zip(ages).map(|(row, oldest_ms)| QueueLength {
                 client_id: row.client_id.clone(),
                 messages: row.queued_messages,
@@ -80,9 +76,9 @@ async fn try_answer(edge: &Edge, inquiry: Inquiry) -> Result<Answer, NoAnswer> {
         }
         Inquiry::SlowSessions { groups, prefix, top } => {
             let top = top.min(ADMIN_TOP_MAX);
-            let (rows, whole) = walk::backlogs(edge, ids(groups), order, prefix, top).await?;
-            let ages = ages(edge, &rows, |row| row.oldest_inflight).await?;
-            let names = look(edge, |node, _| names(node)).await?;
+            let (rows, whole) = walk::backlogs(context, ids(groups), order, prefix, top).await?;
+            let ages = ages(context, &rows, |row| row.oldest_inflight).await?;
+            let names = look(&context.inbox, |node, _| names(node)).await?;
             let rows = rows.iter().zip(ages).map(|(row, oldest_unacked_ms)| SlowConsumer {
                 client_id: row.client_id.clone(),
                 node: name_of(&names, row.owner),
@@ -94,29 +90,32 @@ async fn try_answer(edge: &Edge, inquiry: Inquiry) -> Result<Answer, NoAnswer> {
             });
             Answer::SlowSessions(rows.collect(), whole)
         }
-        Inquiry::SlowConnections { top } => Answer::SlowConnections(slow_connections(edge, top).await?),
-        Inquiry::Publishers { top } => Answer::Publishers(usage::publishers(edge, top).await?),
+        Inquiry::SlowConnections { top } => Answer::SlowConnections(slow_connections(context, top).await?),
+        Inquiry::Publishers { top } => Answer::Publishers(usage::publishers(context, top).await?),
         Inquiry::RetainedUsage { groups, levels } => {
-            let (rows, whole) = usage::retained(edge, ids(groups), levels).await?;
+            let (rows, whole) = usage::retained(context, ids(groups), levels).await?;
             Answer::RetainedUsage(rows, whole)
         }
         Inquiry::ClientIds { sessions } => {
             let sessions = sessions.into_iter().take(ADMIN_TOP_MAX);
             let sessions: Vec<_> = sessions.map(|(group, id)| (GroupId(group), SessionId(id))).collect();
-            Answer::ClientIds(look(edge, move |node, _| node.client_ids(&sessions)).await?)
+            Answer::ClientIds(look(&context.inbox, move |node, _| node.client_ids(&sessions)).await?)
         }
-        Inquiry::Ages { entries } => Answer::Ages(own_ages(edge, entries).await?),
-        Inquiry::Explain { client_id } => match sessions::explain_here(edge, client_id).await?.2 {
+        Inquiry::Ages { entries } => Answer::Ages(own_ages(context, entries).await?),
+        Inquiry::Explain { client_id } => match session::explain_here(context, client_id).await?.2 {
             Some(explanation) => Answer::Explanation(Box::new(explanation)),
             None => Answer::NotHere,
         },
-        Inquiry::Owner { client_id } => owner(edge, client_id).await?,
-        Inquiry::Ends { client_id } => {
-            Answer::Ends(edge.endings.of_client(&client_id, edge.clock.now()), edge.held_reason())
-        }
+        Inquiry::Owner { client_id } => owner(context, client_id).await?,
+        Inquiry::Ends { client_id } => Answer::Ends(
+            context.diagnostics.disconnects.of_client(&client_id, context.clock.now()),
+            context.resources.held_reason(),
+        ),
         Inquiry::Close { incarnation, conn } => {
             let (incarnation, conn) = (Incarnation(incarnation), ConnId(conn));
-            Answer::Closed(ask_edge(edge, |answer| Question::Kick { incarnation, conn, answer }).await?)
+            Answer::Closed(
+                ask_bounded(&context.inbox, |answer| Question::Kick { incarnation, conn, answer }).await?,
+            )
         }
     })
 }
@@ -125,17 +124,12 @@ fn ids(groups: Vec<u32>) -> Vec<GroupId> {
     groups.into_iter().map(GroupId).collect()
 }
 
-/// Names of the nodes.
-pub fn names(node: &Node) -> Names {
-    node.names().map(|(id, name)| (id, name.as_str().to_owned())).collect()
-}
-
 fn name_of(names: &Names, owner: Option<Owner>) -> Option<String> {
     owner.and_then(|owner| names.get(&owner.node).cloned())
 }
 
 async fn list_sessions(
-    edge: &Edge,
+    context: &InquiryContext,
     groups: Vec<GroupId>,
     wanted: SessionsWanted,
     after: Option<String>,
@@ -144,11 +138,11 @@ async fn list_sessions(
     let SessionsWanted { prefix, online, min_queued, node } = wanted;
     let filter = SessionFilter { prefix, online, min_queued, node: node.map(NodeId) };
     let bytes = |row: &SessionRow| row.info.client_id.as_str().len();
-    let found = walk::rows(edge, after, max, bytes, move |node, now, after: Option<&String>, max| {
+    let found = walk::rows(context, after, max, bytes, move |node, now, after: Option<&String>, max| {
         node.list_sessions(&groups, &filter, after.map(String::as_str), max, now)
     });
     let Slice { rows, resume } = found.await?;
-    let names = look(edge, |node, _| names(node)).await?;
+    let names = look(&context.inbox, |node, _| names(node)).await?;
     let rows = rows.iter().map(|row| summary(&names, row)).collect();
     Ok(Rows { rows, resume })
 }
@@ -189,7 +183,7 @@ fn subscription_filter(wanted: SubscriptionsWanted) -> Option<SubscriptionFilter
 }
 
 async fn list_subscriptions(
-    edge: &Edge,
+    context: &InquiryContext,
     groups: Vec<GroupId>,
     wanted: SubscriptionsWanted,
     after: Option<SubscriptionPlace>,
@@ -200,9 +194,10 @@ async fn list_subscriptions(
     let bytes = |row: &SubscriptionRow| {
         row.client_id.len() + row.subscription.as_ref().map_or(0, |found| found.filter.as_str().len())
     };
-    let found = walk::rows(edge, after, max, bytes, move |node, _, after: Option<&SubscriptionKey>, max| {
-        node.list_subscriptions(&groups, &filter, after, max)
-    });
+    let found =
+        walk::rows(context, after, max, bytes, move |node, _, after: Option<&SubscriptionKey>, max| {
+            node.list_subscriptions(&groups, &filter, after, max)
+        });
     let Slice { rows, resume } = found.await?;
     let resume =
         resume.map(|(client_id, filter)| (client_id, filter.map(|filter| filter.as_str().to_owned())));
@@ -232,13 +227,13 @@ fn terms(subscription: &SubscribeFilter) -> SubscriptionTerms {
 
 /// As far as the limits allow, at least one subscription.
 fn of_connections(
-    edge: &Edge,
+    context: &InquiryContext,
     connections: Vec<ConnectionWanted>,
     filter: &SubscriptionFilter,
     max: usize,
 ) -> Vec<ConnectionFound> {
-    let incarnation = edge.lease.read().incarnation.0;
-    let routing = edge.routing.read();
+    let incarnation = context.lease.state.read().incarnation.0;
+    let routing = context.router.routing.read();
     let mut answers: Vec<ConnectionFound> = Vec::new();
     let (mut total, mut bytes) = (0, 0);
     for ConnectionWanted { incarnation: of, conn, after } in connections {
@@ -278,7 +273,7 @@ fn own_terms(subscription: &OwnSubscription) -> SubscriptionTerms {
 }
 
 async fn list_retained(
-    edge: &Edge,
+    context: &InquiryContext,
     groups: Vec<GroupId>,
     filter: String,
     after: Option<String>,
@@ -287,7 +282,7 @@ async fn list_retained(
     let Some(filter) = filter_of(filter) else { return Ok(None) };
     let after = after.as_deref().and_then(topic_of);
     let bytes = |row: &RetainedRow| row.topic.as_str().len();
-    let found = walk::rows(edge, after, max, bytes, move |node, now, after: Option<&TopicName>, max| {
+    let found = walk::rows(context, after, max, bytes, move |node, now, after: Option<&TopicName>, max| {
         node.list_retained(&groups, &filter, after, max, now)
     });
     let Slice { rows, resume } = found.await?;
@@ -302,9 +297,9 @@ async fn list_retained(
     Ok(Some(Rows { rows: rows.into_iter().map(summary).collect(), resume }))
 }
 
-async fn retained_message(edge: &Edge, topic: String) -> Result<Answer, NoAnswer> {
+async fn retained_message(context: &InquiryContext, topic: String) -> Result<Answer, NoAnswer> {
     let Some(topic) = topic_of(&topic) else { return Ok(Answer::Unknown) };
-    let found = look(edge, move |node, now| node.retained_message(&topic, now)).await?;
+    let found = look(&context.inbox, move |node, now| node.retained_message(&topic, now)).await?;
     let Some(found) = found else { return Ok(Answer::NotHere) };
     let message = found.and_then(|RetainedRow { message, topic, expiry_s, .. }| {
         let message = message?;
@@ -314,7 +309,7 @@ async fn retained_message(edge: &Edge, topic: String) -> Result<Answer, NoAnswer
         Some(RetainedMessage {
             topic: topic.as_str().to_owned(),
             qos: message.qos as u8,
-            payload_base64: base64::encode(&message.payload),
+            payload_base64: BASE64.encode(&message.payload),
             payload_bytes: message.payload.len() as u64,
             content_type: properties.content_type.as_ref().map(text),
             user_properties: user.map(|(name, value)| (text(name), text(value))).collect(),
@@ -327,11 +322,11 @@ async fn retained_message(edge: &Edge, topic: String) -> Result<Answer, NoAnswer
 /// How long ago the entries were written, in the order of the rows. Replicated time goes on with the leader of each group
 /// alone, so that is asked.
 async fn ages(
-    edge: &Edge,
+    context: &InquiryContext,
     rows: &[BacklogRow],
     entry: impl Fn(&BacklogRow) -> Option<LogIndex>,
 ) -> Result<Vec<Option<u64>>, NoAnswer> {
-    let leaders: BTreeMap<GroupId, NodeId> = look(edge, |node, _| {
+    let leaders: BTreeMap<GroupId, NodeId> = look(&context.inbox, |node, _| {
         node.places().into_iter().filter_map(|place| Some((place.group, place.leader?))).collect()
     })
     .await?;
@@ -345,10 +340,10 @@ async fn ages(
     let mut all = vec![None; rows.len()];
     for (leader, wanted) in asked {
         let entries: Vec<EntryPlace> = wanted.iter().map(|(_, entry)| *entry).collect();
-        let ages = if leader == edge.node {
-            own_ages(edge, entries).await?
+        let ages = if leader == context.node {
+            own_ages(context, entries).await?
         } else {
-            match timeout_at(end, ask_peer(edge, leader, Inquiry::Ages { entries })).await {
+            match timeout_at(end, ask_peer(context, leader, Inquiry::Ages { entries })).await {
                 Ok(Some(Answer::Ages(ages))) => ages,
                 _ => Vec::new(),
             }
@@ -363,22 +358,25 @@ async fn ages(
 }
 
 /// Ages of entries of groups that this node leads.
-async fn own_ages(edge: &Edge, entries: Vec<EntryPlace>) -> Result<Vec<Option<u64>>, NoAnswer> {
+async fn own_ages(context: &InquiryContext, entries: Vec<EntryPlace>) -> Result<Vec<Option<u64>>, NoAnswer> {
     let entries = entries.into_iter().take(ADMIN_TOP_MAX);
     let entries: Vec<_> = entries.map(|(group, index)| (GroupId(group), LogIndex(index))).collect();
     let mut all = Vec::new();
     for portion in entries.chunks(LISTING_BODIES_MAX) {
         let portion = portion.to_vec();
-        all.extend(look(edge, move |node, now| node.entry_ages(&portion, now)).await?);
+        all.extend(look(&context.inbox, move |node, now| node.entry_ages(&portion, now)).await?);
     }
     Ok(all)
 }
 
 /// Connections of transient sessions here whose mailbox is fullest, or that lost most.
-async fn slow_connections(edge: &Edge, top: usize) -> Result<Vec<(u32, u64, SlowConsumer)>, NoAnswer> {
+async fn slow_connections(
+    context: &InquiryContext,
+    top: usize,
+) -> Result<Vec<(u32, u64, SlowConsumer)>, NoAnswer> {
     let mut found = Vec::new();
-    for shard in edge.mailboxes.shards() {
-        found.extend(edge.mailboxes.slow(shard));
+    for shard in context.router.mailboxes.shards() {
+        found.extend(context.router.mailboxes.slow(shard));
         // There may be many connections: others are to have their turn.
         tokio::task::yield_now().await;
     }
@@ -386,11 +384,11 @@ async fn slow_connections(edge: &Edge, top: usize) -> Result<Vec<(u32, u64, Slow
     // Those of durable sessions are counted by their partitions: a few more are looked up than are wanted.
     found.truncate(2 * top.min(ADMIN_TOP_MAX));
     let conns: Vec<ConnId> = found.iter().map(|(conn, _, _)| *conn).collect();
-    let (held, names) = look(edge, move |node, _| {
+    let (held, names) = look(&context.inbox, move |node, _| {
         (conns.into_iter().map(|conn| node.holder(conn)).collect::<Vec<_>>(), names(node))
     })
     .await?;
-    let name = names.get(&edge.node).cloned();
+    let name = names.get(&context.node).cloned();
     let rows = found.into_iter().zip(held).filter_map(|((_, waiting, dropped), held)| {
         let held = held.filter(|held| !held.durable)?;
         let consumer = SlowConsumer {
@@ -407,8 +405,8 @@ async fn slow_connections(edge: &Edge, top: usize) -> Result<Vec<(u32, u64, Slow
     Ok(rows.take(top).collect())
 }
 
-async fn owner(edge: &Edge, client_id: String) -> Result<Answer, NoAnswer> {
-    let view = look(edge, move |node, now| node.session(&client_id, now)).await?;
+async fn owner(context: &InquiryContext, client_id: String) -> Result<Answer, NoAnswer> {
+    let view = look(&context.inbox, move |node, now| node.session(&client_id, now)).await?;
     Ok(match view.replica.filter(|replica| replica.leading) {
         Some(replica) => Answer::Owner(
             replica.session.map(|session| SessionHolder { owner: session.info.owner.map(triple) }),

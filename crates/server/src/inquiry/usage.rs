@@ -10,17 +10,15 @@ use quorate_api::usage::Publisher;
 use quorate_state::{ConnId, GroupId, TopicUsage};
 use tokio::time::Instant;
 
-use crate::admin::NoAnswer;
-use crate::inbox::question::look;
-use crate::inquiry::local::names;
+use crate::inbox::question::{NoAnswer, look};
+use crate::inquiry::context::{InquiryContext, names};
 use crate::limits::{ADMIN_TOP_MAX, PUBLISHERS_SAMPLE, USAGE_TOLD_MAX, USAGE_TOPICS_MAX, WALK_TIME};
-use crate::worker::router::Edge;
 
 /// What each connection has sent so far.
-async fn published(edge: &Edge) -> BTreeMap<ConnId, [u64; 2]> {
+async fn published(context: &InquiryContext) -> BTreeMap<ConnId, [u64; 2]> {
     let mut all = BTreeMap::new();
-    for shard in edge.mailboxes.shards() {
-        all.extend(edge.mailboxes.published(shard));
+    for shard in context.router.mailboxes.shards() {
+        all.extend(context.router.mailboxes.published(shard));
         // There may be many connections: others are to have their turn.
         tokio::task::yield_now().await;
     }
@@ -28,10 +26,13 @@ async fn published(edge: &Edge) -> BTreeMap<ConnId, [u64; 2]> {
 }
 
 /// Connections that publish most, each with group and number of its session.
-pub async fn publishers(edge: &Edge, top: usize) -> Result<Vec<(u32, u64, Publisher)>, NoAnswer> {
-    let (before, from) = (published(edge).await, Instant::now());
+pub async fn publishers(
+    context: &InquiryContext,
+    top: usize,
+) -> Result<Vec<(u32, u64, Publisher)>, NoAnswer> {
+    let (before, from) = (published(context).await, Instant::now());
     tokio::time::sleep(PUBLISHERS_SAMPLE).await;
-    let now = published(edge).await;
+    let now = published(context).await;
     let seconds = from.elapsed().as_secs_f64();
     let sent = now.into_iter().map(|(conn, now)| {
         let before = before.get(&conn).copied().unwrap_or_default();
@@ -44,11 +45,11 @@ pub async fn publishers(edge: &Edge, top: usize) -> Result<Vec<(u32, u64, Publis
     sent.sort_by_key(|(conn, messages, bytes)| (Reverse((*messages, *bytes)), *conn));
     sent.truncate(top.min(ADMIN_TOP_MAX));
     let conns: Vec<ConnId> = sent.iter().map(|(conn, ..)| *conn).collect();
-    let (held, names) = look(edge, move |node, _| {
+    let (held, names) = look(&context.inbox, move |node, _| {
         (conns.into_iter().map(|conn| node.holder(conn)).collect::<Vec<_>>(), names(node))
     })
     .await?;
-    let name = names.get(&edge.node).cloned();
+    let name = names.get(&context.node).cloned();
     let rows = sent.into_iter().zip(held).filter_map(|((_, messages, bytes), held)| {
         let held = held?;
         let publisher = Publisher {
@@ -64,18 +65,18 @@ pub async fn publishers(edge: &Edge, top: usize) -> Result<Vec<(u32, u64, Publis
 
 /// Retained messages of these groups by the beginnings of their topics, those with most bytes first; whether all were looked at.
 pub async fn retained(
-    edge: &Edge,
+    context: &InquiryContext,
     groups: Vec<GroupId>,
     levels: usize,
 ) -> Result<(Vec<(String, u64, u64)>, bool), NoAnswer> {
-    let _place = edge.inquiries.walks.acquire().await.map_err(|_| NoAnswer)?;
+    let _place = context.walks.acquire().await.map_err(|_| NoAnswer)?;
     let end = Instant::now() + WALK_TIME;
     let mut all = TopicUsage::new();
     let (mut after, mut whole) = (None, true);
     loop {
         let (groups, from) = (groups.clone(), after.take());
         let (part, resume) =
-            look(edge, move |node, _| node.retained_usage(&groups, levels, from.as_ref())).await?;
+            look(&context.inbox, move |node, _| node.retained_usage(&groups, levels, from.as_ref())).await?;
         for (topic, (messages, bytes)) in part {
             let sum = all.entry(topic).or_default();
             *sum = (sum.0 + messages, sum.1 + bytes);

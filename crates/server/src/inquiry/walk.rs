@@ -9,26 +9,25 @@ use std::time::{Duration, Instant};
 use quorate_node::node::{BacklogOrder, BacklogRow, Node, Slice};
 use quorate_state::GroupId;
 
-use crate::admin::NoAnswer;
-use crate::inbox::question::look;
+use crate::inbox::question::{NoAnswer, look};
+use crate::inquiry::context::InquiryContext;
 use crate::limits::{ADMIN_NAMES_BYTES_MAX, WALK_TIME};
-use crate::worker::router::Edge;
 
 /// Goes on until there are `max` rows, or no more, or their names (`bytes` of each row) are long enough, or time is up.
 pub async fn rows<T: Send + 'static, K: Clone + Send + 'static>(
-    edge: &Edge,
+    context: &InquiryContext,
     after: Option<K>,
     max: usize,
     bytes: impl Fn(&T) -> usize,
     slice: impl Fn(&Node, Duration, Option<&K>, usize) -> Slice<T, K> + Clone + Send + 'static,
 ) -> Result<Slice<T, K>, NoAnswer> {
-    let _place = edge.inquiries.walks.acquire().await.map_err(|_| NoAnswer)?;
+    let _place = context.walks.acquire().await.map_err(|_| NoAnswer)?;
     let end = Instant::now() + WALK_TIME;
     let mut all = Slice { rows: Vec::new(), resume: after };
     let mut long = 0_usize;
     loop {
         let (slice, after, left) = (slice.clone(), all.resume.take(), max - all.rows.len());
-        let next = look(edge, move |node, now| slice(node, now, after.as_ref(), left)).await?;
+        let next = look(&context.inbox, move |node, now| slice(node, now, after.as_ref(), left)).await?;
         long += next.rows.iter().map(&bytes).sum::<usize>();
         all.rows.extend(next.rows);
         all.resume = next.resume;
@@ -41,20 +40,20 @@ pub async fn rows<T: Send + 'static, K: Clone + Send + 'static>(
 
 /// The `top` first sessions of these groups in an order; whether all were looked at.
 pub async fn backlogs(
-    edge: &Edge,
+    context: &InquiryContext,
     groups: Vec<GroupId>,
     order: BacklogOrder,
     prefix: String,
     top: usize,
 ) -> Result<(Vec<BacklogRow>, bool), NoAnswer> {
-    let _place = edge.inquiries.walks.acquire().await.map_err(|_| NoAnswer)?;
+    let _place = context.walks.acquire().await.map_err(|_| NoAnswer)?;
     let end = Instant::now() + WALK_TIME;
     let mut best: Vec<BacklogRow> = Vec::new();
     let mut after: Option<String> = None;
     loop {
         let (groups, prefix, from) = (groups.clone(), prefix.clone(), after.take());
         let slice = move |node: &Node, _| node.list_backlogs(&groups, order, &prefix, from.as_deref(), top);
-        let next = look(edge, slice).await?;
+        let next = look(&context.inbox, slice).await?;
         best.extend(next.rows);
         best.sort_by(|left, right| {
             let rank = |row: &BacklogRow| {

@@ -12,13 +12,13 @@
 //! message), `FRAME_BYTES_MAX`, `PEER_HANDSHAKES_MAX`. See: docs/formats/peer-frame.md.
 
 use std::collections::{BTreeSet, HashMap};
-use std::future::Future;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
+use futures_util::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 use quorate_state::{Incarnation, NodeId};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
@@ -44,20 +44,20 @@ const SPARE_BYTES_MAX: usize = 1024 * 1024;
 /// Takes what comes from peers.
 pub trait LinkReceiver: Send + Sync + 'static {
     /// The raft link to a peer is up.
-    fn up(&self, peer: NodeId) -> impl Future<Output = ()> + Send;
+    fn up(&self, peer: NodeId) -> BoxFuture<'_, ()>;
     /// The raft link to a peer is down; nothing of it comes later.
-    fn down(&self, peer: NodeId) -> impl Future<Output = ()> + Send;
-    /// Frames of a raft or routing link, in order. Waits while the node has too much to do. False: the frames make
-    /// no sense and the link is to be closed.
-    fn frames(&self, peer: NodeId, link: LinkKind, frames: Vec<Frame>) -> impl Future<Output = bool> + Send;
+    fn down(&self, peer: NodeId) -> BoxFuture<'_, ()>;
+    /// Consumes the frames of a raft or routing link until the link fails or must be closed, and returns the reason.
+    /// Called once per link, so frames cost no dynamic dispatch.
+    fn read<'a>(&'a self, peer: NodeId, link: LinkKind, incoming: Incoming<'a>) -> BoxFuture<'a, PeerError>;
     /// A peer opened a connection for a snapshot.
-    fn snapshot(&self, peer: NodeId, connection: PeerConnection) -> impl Future<Output = ()> + Send;
+    fn snapshot(&self, peer: NodeId, connection: PeerConnection) -> BoxFuture<'_, ()>;
     /// A peer opened a connection to read parts of a backup.
-    fn backup(&self, peer: NodeId, connection: PeerConnection) -> impl Future<Output = ()> + Send;
+    fn backup(&self, peer: NodeId, connection: PeerConnection) -> BoxFuture<'_, ()>;
     /// A node of this cluster asks for records that are damaged there, or what was seen of it.
-    fn repair(&self, from: NodeId, connection: PeerConnection) -> impl Future<Output = ()> + Send;
+    fn repair(&self, from: NodeId, connection: PeerConnection) -> BoxFuture<'_, ()>;
     /// A node that is no member asks to join.
-    fn join(&self, hello: Hello, connection: PeerConnection) -> impl Future<Output = ()> + Send;
+    fn join(&self, hello: Hello, connection: PeerConnection) -> BoxFuture<'_, ()>;
     /// A member says that this node was removed from the cluster.
     fn gone(&self);
 }
@@ -335,11 +335,11 @@ impl Peer {
 }
 
 /// All links of this node.
-pub struct Links<R> {
+pub struct Links {
     local: Arc<Local>,
     /// What new links begin with.
     tls: RwLock<PeerTls>,
-    receiver: Arc<R>,
+    receiver: Arc<dyn LinkReceiver>,
     peers: RwLock<HashMap<NodeId, Arc<Peer>>>,
     gone: RwLock<Vec<NodeId>>,
     tasks: Mutex<JoinSet<()>>,
@@ -348,12 +348,12 @@ pub struct Links<R> {
     outgoing_bytes_max: usize,
 }
 
-impl<R: LinkReceiver> Links<R> {
+impl Links {
     /// Without peers yet. Tasks run on `runtime`; so many bytes may wait on each link, and one message.
     pub fn new(
         local: Arc<Local>,
         tls: PeerTls,
-        receiver: Arc<R>,
+        receiver: Arc<dyn LinkReceiver>,
         runtime: tokio::runtime::Handle,
         outgoing_bytes_max: usize,
     ) -> Arc<Self> {
@@ -452,7 +452,7 @@ impl<R: LinkReceiver> Links<R> {
 
     /// This node begins a new incarnation, which `tell` puts into its Hello: as for a peer, towards all. Nothing that waits
     /// leaves under the new one.
-    pub fn begin_anew(&self, tell: impl FnOnce()) {
+    pub fn restart(&self, tell: impl FnOnce()) {
         let peers = self.peers.read();
         let mut waiting: Vec<_> = peers.values().map(|peer| peer.routing.outgoing.lock()).collect();
         tell();
@@ -915,8 +915,9 @@ impl<R: LinkReceiver> Links<R> {
         }
         let mut removed = peer.removed.subscribe();
         let (reader, writer) = tokio::io::split(connection.stream);
+        let incoming = Incoming { lane, generation, reader, input: connection.input, drained: false };
         let error = tokio::select! {
-            error = self.read_loop(peer, (kind, generation), reader, connection.input) => error,
+            error = self.receiver.read(peer.id, kind, incoming) => error,
             error = write_loop(lane, writer) => error,
             _ = latest.changed() => PeerError::Replaced,
             _ = removed.wait_for(|removed| *removed) => PeerError::Refused("it is no member any more"),
@@ -938,38 +939,51 @@ impl<R: LinkReceiver> Links<R> {
         }
         error
     }
+}
 
-    async fn read_loop(
-        &self,
-        peer: &Peer,
-        (kind, generation): (LinkKind, u64),
-        mut reader: ReadHalf<TlsStream<TcpStream>>,
-        mut input: BytesMut,
-    ) -> PeerError {
+/// The receiving half of a raft or routing link.
+pub struct Incoming<'a> {
+    lane: &'a Lane,
+    generation: u64,
+    reader: ReadHalf<TlsStream<TcpStream>>,
+    input: BytesMut,
+    /// `input` holds no complete frame.
+    drained: bool,
+}
+
+impl Incoming<'_> {
+    /// Waits for the next message frames and returns them in order.
+    ///
+    /// # Errors
+    /// When the link fails, stays silent for too long or has been replaced.
+    pub async fn frames(&mut self) -> Result<Vec<Frame>, PeerError> {
         loop {
+            if self.drained {
+                self.input.reserve(PEER_READ_BYTES);
+                let read = timeout(PEER_IDLE_MAX, self.reader.read_buf(&mut self.input)).await;
+                if read.map_err(|_| PeerError::Timeout)?? == 0 {
+                    return Err(PeerError::Closed);
+                }
+            }
             let mut frames = Vec::new();
             loop {
-                match frame::take(&mut input, FRAME_BYTES_MAX) {
+                match frame::take(&mut self.input, FRAME_BYTES_MAX) {
                     Ok(Some(frame)) if frame.kind == FrameKind::KeepAlive => (),
                     Ok(Some(frame)) if frame.kind == FrameKind::Message => frames.push(frame),
-                    Ok(Some(_)) => return PeerError::Refused("it sent a frame that does not belong here"),
+                    Ok(Some(_)) => {
+                        return Err(PeerError::Refused("it sent a frame that does not belong here"));
+                    }
                     Ok(None) => break,
-                    Err(error) => return error.into(),
+                    Err(error) => return Err(error.into()),
                 }
             }
             // Asked here and not only where the connection is ended: not even one more frame may pass.
-            if *peer.lane(kind).latest.borrow() != generation {
-                return PeerError::Replaced;
+            if *self.lane.latest.borrow() != self.generation {
+                return Err(PeerError::Replaced);
             }
-            if !frames.is_empty() && !self.receiver.frames(peer.id, kind, frames).await {
-                return PeerError::Refused("it sent a message that makes no sense");
-            }
-            input.reserve(PEER_READ_BYTES);
-            match timeout(PEER_IDLE_MAX, reader.read_buf(&mut input)).await {
-                Err(_) => return PeerError::Timeout,
-                Ok(Err(error)) => return error.into(),
-                Ok(Ok(0)) => return PeerError::Closed,
-                Ok(Ok(_)) => (),
+            self.drained = true;
+            if !frames.is_empty() {
+                return Ok(frames);
             }
         }
     }

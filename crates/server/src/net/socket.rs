@@ -284,3 +284,14 @@ impl AsyncWrite for Carrier {
         }
     }
 }
+
+/// What one turn of a transport did.
+#[derive(Clone, Copy, Default, Debug, PartialEq, Eq)]
+pub struct Progress {
+    /// Bytes read.
+    pub read: usize,
+    /// Bytes written.
+    pub written: usize,
+    /// The client will send nothing more.
+    pub ended: bool,
+}

@@ -14,19 +14,8 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, Interest, ReadBuf};
 use tokio_rustls::server::TlsStream;
 
 use crate::limits::CLIENT_READ_BYTES;
-use crate::net::socket::{Metered, Socket};
+use crate::net::socket::{Metered, Progress, Socket};
 use crate::net::websocket::WebSocket;
-
-/// What one turn of a transport did.
-#[derive(Clone, Copy, Default, Debug, PartialEq, Eq)]
-pub struct Progress {
-    /// Bytes read.
-    pub read: usize,
-    /// Bytes written.
-    pub written: usize,
-    /// The client will send nothing more.
-    pub ended: bool,
-}
 
 /// The socket of a client connection.
 pub enum Transport {

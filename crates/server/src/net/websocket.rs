@@ -22,10 +22,9 @@ use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{self, Message};
 
-use crate::clients::handshake::Instead;
 use crate::limits::{WEBSOCKET_HEAD_BYTES_MAX, WEBSOCKET_READ_BUFFER_BYTES, WEBSOCKET_SLACK_BYTES};
-use crate::net::socket::{Carrier, Socket};
-use crate::net::transport::Progress;
+use crate::net::socket::{Carrier, Progress, Socket};
+use crate::net::wrong_protocol::WrongProtocol;
 
 /// Sub-protocols accepted, best first; the second is what MQTT 3.1 clients offer.
 const PROTOCOLS: [&str; 2] = ["mqtt", "mqttv3.1"];
@@ -53,7 +52,7 @@ pub enum UpgradeError {
         /// What it said.
         problem: &'static str,
         /// What came, when that is no HTTP.
-        instead: Option<Instead>,
+        instead: Option<WrongProtocol>,
     },
 }
 
@@ -254,7 +253,7 @@ async fn read_request(stream: &mut Carrier) -> Result<(Response, Vec<u8>), Upgra
                 return Err(UpgradeError::Refused {
                     status: StatusCode::BAD_REQUEST,
                     problem: "this is no request for a WebSocket",
-                    instead: Instead::of(&head, Spoken::WebSocket),
+                    instead: WrongProtocol::of(&head, Spoken::WebSocket),
                 });
             }
         }

@@ -14,16 +14,16 @@ use crate::limits::TLS_LOOK_EVERY;
 use crate::net::listener_tls::{Stamp, stamp};
 use crate::net::peer::Links;
 use crate::net::tls::{PeerTls, TlsError};
-use crate::peers::receiver::PeerReceiver;
+use crate::status::diagnostics::Diagnostics;
 use crate::status::events::NodeEvent;
+use crate::status::metrics::Metrics;
 use crate::status::metrics::listeners::PEER;
-use crate::worker::router::Edge;
 
 /// The files behind the certificate of the links.
 pub struct PeerCertificates {
     settings: PeerSettings,
     node_name: String,
-    links: Arc<Links<PeerReceiver>>,
+    links: Arc<Links>,
     seen: Mutex<Seen>,
 }
 
@@ -44,7 +44,7 @@ enum News {
 
 impl PeerCertificates {
     /// For links that use what the files held a moment ago.
-    pub fn new(settings: PeerSettings, node_name: &str, links: Arc<Links<PeerReceiver>>) -> PeerCertificates {
+    pub fn new(settings: PeerSettings, node_name: &str, links: Arc<Links>) -> PeerCertificates {
         let seen = Mutex::new(Seen { stamps: stamps(&settings), failed: None });
         PeerCertificates { settings, node_name: node_name.to_owned(), links, seen }
     }
@@ -60,13 +60,13 @@ impl PeerCertificates {
     }
 
     /// From now on links begin with this.
-    pub fn put(&self, tls: PeerTls, edge: &Edge) {
-        edge.metrics.listeners.register(PEER, None).certificate_expiry_s.set(tls.expires_at_s());
+    pub fn put(&self, tls: PeerTls, metrics: &Metrics) {
+        metrics.listeners.register(PEER, None).certificate_expiry_s.set(tls.expires_at_s());
         self.links.set_tls(tls);
     }
 
     /// Puts changed files in force if they can be used.
-    fn look(&self, edge: &Edge) -> Option<News> {
+    fn look(&self, metrics: &Metrics) -> Option<News> {
         let mut seen = self.seen.lock();
         let stamps = stamps(&self.settings);
         if stamps == seen.stamps && seen.failed.is_none() {
@@ -76,7 +76,7 @@ impl PeerCertificates {
         match self.read() {
             Ok(tls) => {
                 seen.failed = None;
-                self.put(tls, edge);
+                self.put(tls, metrics);
                 Some(News::Replaced)
             }
             Err(error) => {
@@ -94,21 +94,25 @@ fn stamps(settings: &PeerSettings) -> [Option<Stamp>; 3] {
 }
 
 /// Looks again and again, until the task is dropped.
-pub async fn watch(certificates: Arc<PeerCertificates>, edge: Arc<Edge>) {
+pub async fn watch(
+    certificates: Arc<PeerCertificates>,
+    metrics: Arc<Metrics>,
+    diagnostics: Arc<Diagnostics>,
+) {
     loop {
         tokio::time::sleep(TLS_LOOK_EVERY).await;
-        let (files, node) = (certificates.clone(), edge.clone());
-        let news = tokio::task::spawn_blocking(move || files.look(&node)).await.ok().flatten();
+        let (files, counters) = (certificates.clone(), metrics.clone());
+        let news = tokio::task::spawn_blocking(move || files.look(&counters)).await.ok().flatten();
         match news {
             None => (),
             Some(News::Replaced) => {
-                edge.metrics.certificates_replaced.add(1);
-                edge.events.note(&NodeEvent::CertificatesReplaced(PEER.to_owned()));
+                metrics.certificates_replaced.add(1);
+                diagnostics.events.note(&NodeEvent::CertificatesReplaced(PEER.to_owned()));
                 tracing::info!("links between nodes begin with a new certificate from now on");
             }
             Some(News::Kept(error)) => {
-                edge.metrics.certificates_kept.add(1);
-                edge.events.note(&NodeEvent::CertificatesKept(PEER.to_owned(), error.clone()));
+                metrics.certificates_kept.add(1);
+                diagnostics.events.note(&NodeEvent::CertificatesKept(PEER.to_owned(), error.clone()));
                 tracing::warn!(
                     error,
                     "the links between nodes keep their old certificate: correct the files in [peer]"

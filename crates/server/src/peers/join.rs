@@ -1,29 +1,23 @@
 //! A new or wiped node asks a running cluster for an identity.
 //!
-//! Owns: the question and the answer between the two nodes, and who waits for control's decision.
+//! Owns: the question and the answer between the two nodes.
 //! Does not: decide; control does. Invariants: the name asked for is the one in the asker's certificate.
 //! Limits: `JOINS_MAX` questions at once, `JOIN_TIMEOUT` for an answer. See: docs/operations/replace-node.md.
 
-use std::collections::HashMap;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use quorate_node::Event;
-use quorate_node::action::PeerAddress;
 use quorate_state::command::NodeRecord;
 use quorate_state::{Incarnation, NodeId};
 use serde::{Deserialize, Serialize};
-use tokio::sync::oneshot;
 
 use crate::disk::founding::{Founding, Settings, hex, text};
 use crate::inbox::Inbox;
+use crate::inbox::joins::Joins;
 use crate::inbox::question::Question;
 use crate::net::frame::FrameKind;
 use crate::net::hello::{Fingerprint, Hello};
-use crate::net::peer::{LinkReceiver, Links, PeerConnection, PeerError, PeerPlace};
-
-/// Questions at once.
-const JOINS_MAX: usize = 16;
+use crate::net::peer::{Links, PeerConnection, PeerError, PeerPlace};
 
 /// How long control may take. Shorter than what the asker waits for a frame.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -85,8 +79,8 @@ pub enum JoinError {
 
 /// Asks one member after the other until one answers. Gives the last error when none did. A node that was in a cluster
 /// before asks that one only.
-pub async fn join<R: LinkReceiver>(
-    links: &Links<R>,
+pub async fn join(
+    links: &Links,
     own: &Hello,
     settings: &Settings,
     cluster: Option<Fingerprint>,
@@ -105,8 +99,8 @@ pub async fn join<R: LinkReceiver>(
     Err(last)
 }
 
-async fn ask<R: LinkReceiver>(
-    links: &Links<R>,
+async fn ask(
+    links: &Links,
     own: &Hello,
     (name, address): (&str, &str),
     cluster: Option<Fingerprint>,
@@ -133,57 +127,31 @@ async fn ask<R: LinkReceiver>(
     Ok(Joined { id, founding, peers: peers.collect() })
 }
 
-/// Control's decision about a disk.
-pub type Decision = (Result<NodeId, String>, Vec<PeerAddress>);
-
-/// Who waits for control's decision about which disk.
-#[derive(Default)]
-pub struct Joins(Mutex<HashMap<Fingerprint, oneshot::Sender<Decision>>>);
-
-impl Joins {
-    /// Control has decided.
-    pub fn decided(&self, disk: Fingerprint, decision: Decision) {
-        if let Some(waiting) = self.0.lock().remove(&disk) {
-            // The asker may have gone; it asks again.
-            let _told = waiting.send(decision);
-        }
+/// Answers a node that asks to join.
+pub async fn answer(
+    joins: &Joins,
+    hello: Hello,
+    mut connection: PeerConnection,
+    inbox: &Inbox<Question>,
+    founding: &Founding,
+    links: Option<&Links>,
+) -> Result<(), JoinError> {
+    let frame = connection.read(JOIN_BYTES_MAX).await?;
+    let request: JoinRequest = serde_json::from_slice(&frame.payload).map_err(|_| JoinError::Malformed)?;
+    tracing::info!(name = %hello.name, peer = %request.peer, "a node asks to join");
+    if let Some(links) = links
+        && let Err(why) = is_where_it_says(links, &hello, &request).await
+    {
+        return reply(connection, Err(why), None, Vec::new()).await;
     }
-
-    /// Answers a node that asks to join.
-    pub async fn answer<R: LinkReceiver>(
-        &self,
-        hello: Hello,
-        mut connection: PeerConnection,
-        inbox: &Inbox<Question>,
-        founding: &Founding,
-        links: Option<&Links<R>>,
-    ) -> Result<(), JoinError> {
-        let frame = connection.read(JOIN_BYTES_MAX).await?;
-        let request: JoinRequest =
-            serde_json::from_slice(&frame.payload).map_err(|_| JoinError::Malformed)?;
-        tracing::info!(name = %hello.name, peer = %request.peer, "a node asks to join");
-        if let Some(links) = links
-            && let Err(why) = is_where_it_says(links, &hello, &request).await
-        {
-            return reply(connection, Err(why), None, Vec::new()).await;
-        }
-        let (sender, receiver) = oneshot::channel();
-        {
-            let mut waiting = self.0.lock();
-            waiting.retain(|_, sender| !sender.is_closed());
-            if waiting.len() >= JOINS_MAX {
-                return Err(PeerError::Refused("too many nodes ask to join").into());
-            }
-            waiting.insert(hello.disk, sender);
-        }
-        inbox.report(Event::Join(Box::new(record_of(&hello, &request))));
-        let undecided = || (Err("control did not decide in time: ask again".to_owned()), Vec::new());
-        let decided = tokio::time::timeout(JOIN_TIMEOUT, receiver).await;
-        let (decision, peers) = decided.ok().and_then(Result::ok).unwrap_or_else(undecided);
-        let founding = decision.is_ok().then(|| founding.clone());
-        let peers = peers.into_iter().map(|peer| (peer.node.0, peer.name, peer.address));
-        reply(connection, decision, founding, peers.collect()).await
-    }
+    let receiver = joins.register(hello.disk).ok_or(PeerError::Refused("too many nodes ask to join"))?;
+    inbox.report(Event::Join(Box::new(record_of(&hello, &request))));
+    let undecided = || (Err("control did not decide in time: ask again".to_owned()), Vec::new());
+    let decided = tokio::time::timeout(JOIN_TIMEOUT, receiver).await;
+    let (decision, peers) = decided.ok().and_then(Result::ok).unwrap_or_else(undecided);
+    let founding = decision.is_ok().then(|| founding.clone());
+    let peers = peers.into_iter().map(|peer| (peer.node.0, peer.name, peer.address));
+    reply(connection, decision, founding, peers.collect()).await
 }
 
 async fn reply(
@@ -201,11 +169,7 @@ async fn reply(
 
 /// Whether a node that comes with a member's name answers at the address that it gives as its own. A machine with copied files gives the
 /// member's, which is perhaps only being started again.
-async fn is_where_it_says<R: LinkReceiver>(
-    links: &Links<R>,
-    hello: &Hello,
-    request: &JoinRequest,
-) -> Result<(), String> {
+async fn is_where_it_says(links: &Links, hello: &Hello, request: &JoinRequest) -> Result<(), String> {
     let is_member = links.places().iter().any(|(name, _)| *name == hello.name);
     // A program before 0.3.0 does not say as which disk it answers while it gives a damaged state up.
     if !is_member || request.answers_as.is_empty() {

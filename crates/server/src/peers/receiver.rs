@@ -6,28 +6,56 @@
 
 use std::sync::{Arc, OnceLock, Weak};
 
+use futures_util::future::BoxFuture;
 use parking_lot::RwLock;
 use quorate_node::Event;
 use quorate_node::peer::PeerMessage;
 use quorate_state::NodeId;
 
-use crate::disk::backup::views::{self, PartReader};
+use crate::disk::backup::views::{self, BackupViews, PartReader};
 use crate::disk::founding::Founding;
 use crate::disk::snapshots::{SnapshotReceiver, SnapshotSource};
 use crate::inbox::Inbox;
+use crate::inbox::joins::Joins;
 use crate::inbox::question::Question;
 use crate::net::frame::{Frame, FrameKind};
 use crate::net::hello::{Hello, LinkKind};
-use crate::net::peer::{LinkReceiver, PeerConnection};
+use crate::net::peer::{Incoming, LinkReceiver, Links, PeerConnection, PeerError};
+use crate::peers::inquiries::Inquiries;
+use crate::peers::join;
 use crate::peers::repair::{self, ServedLog};
+use crate::process::clock::Clock;
+use crate::status::diagnostics::Diagnostics;
 use crate::status::events::NodeEvent;
 use crate::status::figures::Figures;
-use crate::worker::router::Edge;
+use crate::status::metrics::Metrics;
+use crate::worker::router::Router;
+
+/// The parts of a running node that messages from peers reach.
+pub struct PeerContext {
+    /// Monotonic time.
+    pub clock: Clock,
+    /// Links to peers; `None` on a single node.
+    pub links: Option<Arc<Links>>,
+    /// Counters.
+    pub metrics: Arc<Metrics>,
+    /// Routes and mailboxes.
+    pub router: Arc<Router>,
+    /// Inquiries in flight between nodes.
+    pub inquiries: Arc<Inquiries>,
+    /// Join requests that wait for control's decision.
+    pub joins: Arc<Joins>,
+    /// This node's parts of a running backup.
+    pub backup_views: Arc<BackupViews>,
+    /// Records kept for operators.
+    pub diagnostics: Arc<Diagnostics>,
+}
 
 /// Receives from the links of this node.
 pub struct PeerReceiver {
     inbox: Arc<Inbox<Question>>,
-    edge: OnceLock<Weak<Edge>>,
+    /// Weak, because the links own this receiver and the context owns the links.
+    context: OnceLock<Weak<PeerContext>>,
     snapshots: OnceLock<Arc<SnapshotReceiver>>,
     state: OnceLock<SnapshotSource>,
     parts: OnceLock<PartReader>,
@@ -40,7 +68,7 @@ impl PeerReceiver {
     pub fn new(inbox: Arc<Inbox<Question>>) -> Self {
         PeerReceiver {
             inbox,
-            edge: OnceLock::new(),
+            context: OnceLock::new(),
             snapshots: OnceLock::new(),
             state: OnceLock::new(),
             parts: OnceLock::new(),
@@ -52,7 +80,7 @@ impl PeerReceiver {
     /// From now on direct messages reach connections and snapshots are taken. Call once, before peers are set.
     pub fn attach(
         &self,
-        edge: &Arc<Edge>,
+        context: &Arc<PeerContext>,
         snapshots: Arc<SnapshotReceiver>,
         state: SnapshotSource,
         parts: PartReader,
@@ -61,7 +89,7 @@ impl PeerReceiver {
         let _attached_once = self.state.set(state);
         let _attached_once = self.parts.set(parts);
         let _attached_once = self.founding.set(founding);
-        let _attached_once = self.edge.set(Arc::downgrade(edge));
+        let _attached_once = self.context.set(Arc::downgrade(context));
         let _attached_once = self.snapshots.set(snapshots);
     }
 
@@ -72,27 +100,27 @@ impl PeerReceiver {
 
     /// Notes that the link to a peer is up or down.
     fn contact(&self, peer: NodeId, up: bool) {
-        let Some(edge) = self.edge.get().and_then(Weak::upgrade) else { return };
-        if edge.lookout.contact(peer, up, edge.clock.now()) {
+        let Some(context) = self.context.get().and_then(Weak::upgrade) else { return };
+        if context.diagnostics.history.contact(peer, up, context.clock.now()) {
             let event = if up { NodeEvent::PeerReachable(peer) } else { NodeEvent::PeerUnreachable(peer) };
-            edge.events.note(&event);
+            context.diagnostics.events.note(&event);
         }
     }
 
     fn direct(&self, peer: NodeId, frames: Vec<Frame>) -> bool {
-        let Some(edge) = self.edge.get().and_then(Weak::upgrade) else { return false };
+        let Some(context) = self.context.get().and_then(Weak::upgrade) else { return false };
         let (mut deliveries, mut marked, mut answers) = (Vec::new(), Vec::new(), Vec::new());
         {
-            let mut routing = edge.routing.read();
+            let mut routing = context.router.routing.read();
             for frame in frames {
                 match PeerMessage::decode(frame.payload) {
                     Ok(PeerMessage::Forward(message)) => {
-                        edge.metrics.forwards_in.add(1);
+                        context.metrics.forwards_in.add(1);
                         let early = routing.forwarded_deliveries(peer, &message, &mut deliveries);
-                        edge.metrics.dropped_moved.add(early);
+                        context.metrics.dropped_moved.add(early);
                     }
                     Ok(PeerMessage::ForwardShared { draw, shares, message }) => {
-                        edge.metrics.forwards_in.add(1);
+                        context.metrics.forwards_in.add(1);
                         let early = routing.forwarded_share_deliveries(
                             peer,
                             &message,
@@ -100,34 +128,38 @@ impl PeerReceiver {
                             draw,
                             &mut deliveries,
                         );
-                        edge.metrics.dropped_moved.add(early);
+                        context.metrics.dropped_moved.add(early);
                     }
                     Ok(PeerMessage::Mark { conn, number }) => {
                         answers.push(PeerMessage::MarkAnswer { conn, number });
                     }
                     Ok(PeerMessage::MarkAnswer { conn, number }) => {
                         drop(routing);
-                        if edge.routing.write().mark_answered(conn, number, peer) {
+                        if context.router.routing.write().mark_answered(conn, number, peer) {
                             marked.push((conn, number));
                         }
-                        routing = edge.routing.read();
+                        routing = context.router.routing.read();
                     }
                     Ok(PeerMessage::Counters { values }) => {
-                        edge.heard.lock().note(peer, Figures::of_peer(values), edge.clock.now());
+                        context.diagnostics.peer_figures.lock().note(
+                            peer,
+                            Figures::of_peer(values),
+                            context.clock.now(),
+                        );
                     }
-                    Ok(PeerMessage::Inquiry { number, body }) => edge.inquiries.came(peer, number, body),
+                    Ok(PeerMessage::Inquiry { number, body }) => context.inquiries.came(peer, number, body),
                     Ok(PeerMessage::InquiryAnswer { number, body }) => {
-                        edge.inquiries.answered(peer, number, body);
+                        context.inquiries.answered(peer, number, body);
                     }
                     _ => return false,
                 }
             }
         }
-        edge.marks_answered(marked);
+        context.router.marks_answered(marked);
         // The link carries what is for others too: it gives way to nobody.
-        let _pressed = edge.deliver_direct(&mut deliveries);
+        let _pressed = context.router.deliver_direct(&mut deliveries);
         // Who gets the answer may rely on what came before the mark being with its receivers.
-        if let Some(links) = &edge.links {
+        if let Some(links) = &context.links {
             for answer in answers {
                 // When there is no room for it, the other side asks again.
                 links.forward(peer, |out| answer.encode(out));
@@ -135,22 +167,8 @@ impl PeerReceiver {
         }
         true
     }
-}
 
-impl LinkReceiver for PeerReceiver {
-    async fn up(&self, peer: NodeId) {
-        self.contact(peer, true);
-        if let Some(edge) = self.edge.get().and_then(Weak::upgrade) {
-            edge.send_marks(None);
-        }
-        self.inbox.post_peer(vec![Event::PeerUp(peer)], 0).await;
-    }
-
-    async fn down(&self, peer: NodeId) {
-        self.contact(peer, false);
-        self.inbox.post_peer(vec![Event::PeerDown(peer)], 0).await;
-    }
-
+    /// Handles frames in order, waiting while the inbox is full. Returns false if the link must be closed.
     async fn frames(&self, peer: NodeId, link: LinkKind, frames: Vec<Frame>) -> bool {
         if link == LinkKind::Routing {
             return self.direct(peer, frames);
@@ -178,49 +196,108 @@ impl LinkReceiver for PeerReceiver {
         self.inbox.post_peer(events, bytes).await;
         true
     }
+}
 
-    async fn snapshot(&self, peer: NodeId, connection: PeerConnection) {
-        match self.snapshots.get() {
-            Some(snapshots) => snapshots.receive(peer, connection).await,
-            None => connection.close().await,
-        }
+impl LinkReceiver for PeerReceiver {
+    fn read<'a>(
+        &'a self,
+        peer: NodeId,
+        link: LinkKind,
+        mut incoming: Incoming<'a>,
+    ) -> BoxFuture<'a, PeerError> {
+        Box::pin(async move {
+            loop {
+                let frames = match incoming.frames().await {
+                    Ok(frames) => frames,
+                    Err(error) => return error,
+                };
+                if !self.frames(peer, link, frames).await {
+                    return PeerError::Refused("it sent a message that makes no sense");
+                }
+            }
+        })
     }
 
-    async fn backup(&self, peer: NodeId, mut connection: PeerConnection) {
-        let edge = self.edge.get().and_then(Weak::upgrade);
-        let (Some(edge), Some(parts)) = (edge, self.parts.get()) else { return };
-        if let Err(error) = views::serve_peer(&edge.cuts, parts, &mut connection).await {
-            tracing::warn!(peer = peer.0, %error, "a peer that takes a backup did not get all of it");
-            let _told_if_it_listens =
-                connection.write(FrameKind::BackupRefused, error.to_string().as_bytes()).await;
-        }
-        connection.close().await;
+    fn up(&self, peer: NodeId) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.contact(peer, true);
+            if let Some(context) = self.context.get().and_then(Weak::upgrade) {
+                context.router.send_marks(None);
+            }
+            self.inbox.post_peer(vec![Event::PeerUp(peer)], 0).await;
+        })
     }
 
-    async fn repair(&self, from: NodeId, mut connection: PeerConnection) {
-        let log = self.log.read().clone();
-        let edge = self.edge.get().and_then(Weak::upgrade);
-        if let Some(log) = log
-            && let Err(error) =
-                repair::serve(&log, edge.as_deref(), self.state.get(), from, &mut connection).await
-        {
-            tracing::debug!(%error, "a node that asks for damaged records got no answer");
-        }
-        connection.close().await;
+    fn down(&self, peer: NodeId) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.contact(peer, false);
+            self.inbox.post_peer(vec![Event::PeerDown(peer)], 0).await;
+        })
+    }
+
+    fn snapshot(&self, peer: NodeId, connection: PeerConnection) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            match self.snapshots.get() {
+                Some(snapshots) => snapshots.receive(peer, connection).await,
+                None => connection.close().await,
+            }
+        })
+    }
+
+    fn backup(&self, peer: NodeId, mut connection: PeerConnection) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let context = self.context.get().and_then(Weak::upgrade);
+            let (Some(context), Some(parts)) = (context, self.parts.get()) else { return };
+            if let Err(error) = views::serve_peer(&context.backup_views, parts, &mut connection).await {
+                tracing::warn!(peer = peer.0, %error, "a peer that takes a backup did not get all of it");
+                let _told_if_it_listens =
+                    connection.write(FrameKind::BackupRefused, error.to_string().as_bytes()).await;
+            }
+            connection.close().await;
+        })
+    }
+
+    fn repair(&self, from: NodeId, mut connection: PeerConnection) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let log = self.log.read().clone();
+            let context = self.context.get().and_then(Weak::upgrade);
+            if let Some(log) = log
+                && let Err(error) = repair::serve(
+                    &log,
+                    context.as_ref().map(|_| &*self.inbox),
+                    self.state.get(),
+                    from,
+                    &mut connection,
+                )
+                .await
+            {
+                tracing::debug!(%error, "a node that asks for damaged records got no answer");
+            }
+            connection.close().await;
+        })
     }
 
     fn gone(&self) {
         crate::process::exit::stop_removed();
     }
 
-    async fn join(&self, hello: Hello, connection: PeerConnection) {
-        let edge = self.edge.get().and_then(Weak::upgrade);
-        let (Some(edge), Some(founding)) = (edge, self.founding.get()) else { return };
-        let name = hello.name.clone();
-        if let Err(error) =
-            edge.joins.answer(hello, connection, &self.inbox, founding, edge.links.as_deref()).await
-        {
-            tracing::warn!(%name, %error, "a node that asks to join got no answer");
-        }
+    fn join(&self, hello: Hello, connection: PeerConnection) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let context = self.context.get().and_then(Weak::upgrade);
+            let (Some(context), Some(founding)) = (context, self.founding.get()) else { return };
+            let name = hello.name.clone();
+            if let Err(error) = join::answer(
+                &context.joins,
+                hello,
+                connection,
+                &self.inbox,
+                founding,
+                context.links.as_deref(),
+            )
+            .await
+            {
+                tracing::warn!(%name, %error, "a node that asks to join got no answer");
+            }
+        })
     }
 }

@@ -1,40 +1,36 @@
-//! Payloads of damaged records from the other nodes, and the walk that finds damage before a read does.
+//! Payloads of damaged records from the other nodes.
 //!
-//! Owns: asking the others and answering them, on connections of their own; the pace of the walk.
+//! Owns: asking the others and answering them, on connections of their own.
 //! Does not: judge damage or write anything; the storage takes only what is byte for byte what was written.
 //! Invariants: an answer never waits for another repair, so two damaged nodes can mend each other; who asks waits for a bounded time,
 //! and for no thread of the runtime that it may itself hold up.
-//! Limits: `REPAIR_ANSWER_TIMEOUT` per answer, `REPAIRS_WAITING_MAX` who ask at once, `MENDED_AT_ONCE` records at once, `storage.scrub_bytes_per_second`.
+//! Limits: `REPAIR_ANSWER_TIMEOUT` per answer, `REPAIRS_WAITING_MAX` who ask at once, `MENDED_AT_ONCE` records at once.
 //! See: docs/decisions/0037-damaged-records.md.
 
 use std::collections::HashMap;
 use std::io;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Weak};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use parking_lot::Mutex;
-use quorate_node::Event;
 use quorate_state::{GroupId, LogIndex, NodeId};
-use quorate_storage::scrub::{Damage, Scrub};
 use quorate_storage::{AppliedMark, Group, Index, LogReader, Offer, Payload, PayloadSource};
 use tokio::task::spawn_blocking;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::disk::snapshots::{Install, Progress, SnapshotError, SnapshotSource};
 use crate::inbox::Inbox;
-use crate::inbox::question::{LiveIndex, Question as NodeQuestion, ask};
+use crate::inbox::question::Question as NodeQuestion;
 use crate::limits::{
     FRAME_BYTES_MAX, REPAIR_AHEAD_BYTES_MAX, REPAIR_ANSWER_TIMEOUT, REPAIR_CHUNK_BYTES, REPAIRS_TOLD_EVERY,
-    REPAIRS_WAITING_MAX, SCRUB_PAUSE_MIN,
+    REPAIRS_WAITING_MAX,
 };
 use crate::net::frame::FrameKind;
-use crate::net::peer::{LinkReceiver, Links, PeerConnection, PeerError};
+use crate::net::peer::{Links, PeerConnection, PeerError};
 use crate::peers::witness;
-use crate::process::exit::{ExitCode, chain, stop_now};
 use crate::status::metrics::Metrics;
-use crate::worker::router::Edge;
 
 /// Bytes of a question.
 const QUESTION_BYTES: usize = 12;
@@ -65,7 +61,7 @@ enum Answer {
 }
 
 /// The other nodes, as those who may have what is damaged here.
-pub struct Others {
+pub struct RepairPeers {
     questions: SyncSender<Question>,
     /// Known from the configuration, before control names the members.
     bootstrap: Vec<Place>,
@@ -83,16 +79,16 @@ struct Told {
     since: u64,
 }
 
-impl Others {
+impl RepairPeers {
     /// Asks the nodes of this list, and those that are linked.
     ///
     /// # Errors
     /// When the thread that asks cannot be started.
-    pub fn new<R: LinkReceiver>(
-        links: &Arc<Links<R>>,
+    pub fn new(
+        links: &Arc<Links>,
         bootstrap: Vec<Place>,
         metrics: Arc<Metrics>,
-    ) -> io::Result<Arc<Others>> {
+    ) -> io::Result<Arc<RepairPeers>> {
         let (questions, asked) = sync_channel(REPAIRS_WAITING_MAX);
         // A runtime of its own: whoever waits for an answer may be a thread of the other one.
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -105,7 +101,7 @@ impl Others {
         let members: Members =
             Box::new(move || linked.upgrade().map(|links| links.places()).unwrap_or_default());
         let (ahead, told) = (Mutex::default(), Mutex::default());
-        Ok(Arc::new(Others { questions, bootstrap, members, metrics, ahead, told }))
+        Ok(Arc::new(RepairPeers { questions, bootstrap, members, metrics, ahead, told }))
     }
 
     /// Names and addresses of the nodes that are asked.
@@ -147,7 +143,7 @@ impl Others {
     }
 }
 
-impl PayloadSource for Others {
+impl PayloadSource for RepairPeers {
     fn ahead(&self, entries: &[(Group, Index)]) {
         let mut left: Vec<(Group, Index)> = entries.to_vec();
         self.ahead.lock().clear();
@@ -191,11 +187,7 @@ impl PayloadSource for Others {
 }
 
 /// The thread that asks, one node after the other, until nobody can ask any more.
-fn ask_all<R: LinkReceiver>(
-    runtime: &tokio::runtime::Runtime,
-    links: &Weak<Links<R>>,
-    questions: &Receiver<Question>,
-) {
+fn ask_all(runtime: &tokio::runtime::Runtime, links: &Weak<Links>, questions: &Receiver<Question>) {
     let mut connections: HashMap<String, PeerConnection> = HashMap::new();
     while let Ok(question) = questions.recv() {
         let Question { place: (name, address), entries, answer } = question;
@@ -218,8 +210,8 @@ fn ask_all<R: LinkReceiver>(
 }
 
 /// Asks one node, on the connection that is kept or on a new one. Gives the connection back if it can be used again.
-async fn ask_one<R: LinkReceiver>(
-    links: &Arc<Links<R>>,
+async fn ask_one(
+    links: &Arc<Links>,
     kept: Option<PeerConnection>,
     (name, address): (&str, &str),
     entries: &[(Group, Index)],
@@ -308,7 +300,7 @@ pub struct ServedLog {
 /// When the connection fails.
 pub async fn serve(
     served: &ServedLog,
-    edge: Option<&Edge>,
+    inbox: Option<&Inbox<NodeQuestion>>,
     state: Option<&SnapshotSource>,
     from: NodeId,
     connection: &mut PeerConnection,
@@ -320,7 +312,7 @@ pub async fn serve(
             Err(error) => return Err(error),
         };
         if frame.kind == FrameKind::WitnessRequest {
-            witness::answer(edge, from, connection).await?;
+            witness::answer(inbox, from, connection).await?;
             continue;
         }
         let mut question = frame.payload;
@@ -388,8 +380,8 @@ async fn give_state(
 ///
 /// # Errors
 /// When the node cannot be asked, or what it sends cannot be stored.
-pub async fn fetch_state<R: LinkReceiver>(
-    links: &Arc<Links<R>>,
+pub async fn fetch_state(
+    links: &Arc<Links>,
     (name, address): (&str, &str),
     group: GroupId,
     index: LogIndex,
@@ -440,103 +432,4 @@ async fn receive_state(
             return Ok(mark);
         }
     }
-}
-
-/// Walks over the whole disk, again and again, at most so many bytes a second, with a pause as long as the walk; 0 for never. Ends
-/// with the task.
-pub async fn scrub(
-    reader: LogReader,
-    bytes_per_second: u64,
-    inbox: Arc<Inbox<NodeQuestion>>,
-    metrics: Arc<Metrics>,
-) {
-    if bytes_per_second == 0 {
-        return;
-    }
-    loop {
-        let mut walk = Scrub::new(reader.clone());
-        let (mut left, begun_walk) = (0, Instant::now());
-        loop {
-            let (begun, own, worker) = (Instant::now(), reader.clone(), inbox.clone());
-            let stepped = spawn_blocking(move || {
-                let step = walk.step();
-                let left = step
-                    .as_ref()
-                    .ok()
-                    .and_then(Option::as_ref)
-                    .map_or(0, |step| mend(&own, &worker, &step.damage));
-                (walk, step, left)
-            });
-            let Ok((returned, step, unmended)) = stepped.await else { return };
-            walk = returned;
-            left += unmended;
-            match step {
-                Ok(Some(step)) => {
-                    metrics.scrub_bytes.add(step.bytes);
-                    let due = Duration::from_secs_f64(step.bytes as f64 / bytes_per_second as f64);
-                    sleep(due.saturating_sub(begun.elapsed())).await;
-                }
-                Ok(None) => break,
-                Err(error) if error.is_no_space() => {
-                    tracing::warn!(
-                        reason = chain(&error),
-                        "the walk over the disk ends early: there is no space"
-                    );
-                    break;
-                }
-                // A disk that cannot be read or written: the log would meet it next.
-                Err(error) => stop_now(ExitCode::Disk, &chain(&error)),
-            }
-        }
-        metrics.damage_left.set(left);
-        metrics.scrub_passes.add(1);
-        // Half of the time nothing is read.
-        sleep(begun_walk.elapsed().max(SCRUB_PAUSE_MIN)).await;
-    }
-}
-
-/// Mends what a walk has found; gives the number of places that stay damaged.
-fn mend(reader: &LogReader, inbox: &Arc<Inbox<NodeQuestion>>, damage: &[Damage]) -> u64 {
-    let mut left = 0;
-    for damage in damage {
-        let offer = match damage {
-            Damage::Entry { group, index } => match reader.mend(*group, *index) {
-                Some(Offer::NobodyHas) if do_without(reader, inbox, *group, *index) => Some(Offer::Taken),
-                offer => offer,
-            },
-            Damage::Body { group, index } => reader.mend_body(*group, *index),
-            Damage::Mended { file } => {
-                tracing::warn!(file, "damaged bytes that are known were written again");
-                Some(Offer::Taken)
-            }
-            Damage::Unknown { file, offset } => {
-                tracing::error!(
-                    file,
-                    offset,
-                    "damaged, and nothing says what was there: at its next start the node joins anew"
-                );
-                None
-            }
-        };
-        if offer != Some(Offer::Taken) {
-            tracing::warn!(?damage, "damage found that nobody can mend now");
-            left += 1;
-        }
-    }
-    left
-}
-
-/// Lets the log of a group begin after an entry that nobody has any more, if nothing here needs it: its checkpoint has what the entry
-/// says, and no session its message. A follower that needs it gets a snapshot. False if something does.
-fn do_without(reader: &LogReader, inbox: &Arc<Inbox<NodeQuestion>>, group: Group, index: Index) -> bool {
-    let (id, at) = (GroupId(group), LogIndex(index));
-    let floors = ask(inbox, |answer| NodeQuestion::Floors { wanted: vec![(id, at)], answer });
-    let is_checkpointed = floors.is_ok_and(|floors| floors.first().is_some_and(|floor| *floor >= at));
-    if !is_checkpointed || LiveIndex::new(inbox.clone()).contains(id, at) {
-        return false;
-    }
-    if let Some(term) = reader.term(group, index) {
-        inbox.report(Event::Compacted { group: id, index: at, term });
-    }
-    true
 }

@@ -15,11 +15,11 @@ use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::inbox::question::look;
+use crate::inbox::Inbox;
+use crate::inbox::question::{Question, look};
 use crate::limits::{WITNESS_BYTES_MAX, WITNESS_TIMEOUT};
 use crate::net::frame::FrameKind;
-use crate::net::peer::{LinkReceiver, Links, PeerConnection, PeerError};
-use crate::worker::router::Edge;
+use crate::net::peer::{Links, PeerConnection, PeerError};
 
 /// An answer as it is sent.
 #[derive(Serialize, Deserialize, Default)]
@@ -32,10 +32,7 @@ struct Answer {
 type GroupAnswer = (u32, u64, u64, u64, u64);
 
 /// Asks these nodes, by name and address, all at once, what they have seen of this one. Gives their names and answers.
-pub async fn ask_all<R: LinkReceiver>(
-    links: &Arc<Links<R>>,
-    places: Vec<(String, String)>,
-) -> Vec<(String, Witness)> {
+pub async fn ask_all(links: &Arc<Links>, places: Vec<(String, String)>) -> Vec<(String, Witness)> {
     let mut asked = JoinSet::new();
     for (name, address) in places {
         let links = links.clone();
@@ -64,11 +61,7 @@ pub async fn ask_all<R: LinkReceiver>(
     witnesses
 }
 
-async fn ask<R: LinkReceiver>(
-    links: &Arc<Links<R>>,
-    name: &str,
-    address: &str,
-) -> Result<Witness, PeerError> {
+async fn ask(links: &Arc<Links>, name: &str, address: &str) -> Result<Witness, PeerError> {
     let mut connection = links.open_repair(name, address).await?;
     connection.write(FrameKind::WitnessRequest, &[]).await?;
     let frame = connection.read(WITNESS_BYTES_MAX).await?;
@@ -94,12 +87,12 @@ async fn ask<R: LinkReceiver>(
 /// # Errors
 /// When the connection fails.
 pub async fn answer(
-    edge: Option<&Edge>,
+    inbox: Option<&Inbox<Question>>,
     from: NodeId,
     connection: &mut PeerConnection,
 ) -> Result<(), PeerError> {
-    let witness = match edge {
-        Some(edge) => look(edge, move |node, _| node.witness_of(from))
+    let witness = match inbox {
+        Some(inbox) => look(inbox, move |node, _| node.witness_of(from))
             .await
             .map_err(|_| PeerError::Refused("this node ends"))?,
         None => Witness::default(),

@@ -35,3 +35,9 @@ impl Clock {
         self.0.checked_add(time).unwrap_or_else(|| self.0 + Duration::from_secs(365 * 24 * 3600))
     }
 }
+
+/// Unix milliseconds, for people: nothing is decided by it.
+pub fn unix_ms() -> u64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+}

@@ -3,6 +3,7 @@
 //! Owns: [`LogLevel`]. Does not: know who asks for a change.
 //! Invariants: a filter counts only when it can be parsed; one that was set for a time gives way to the one before it.
 
+mod aliases;
 mod file;
 
 use std::io::IsTerminal;
@@ -145,7 +146,7 @@ impl LogLevel {
 fn parse(filter: &str) -> Result<EnvFilter, LogLevelError> {
     let failed = |problem: String| LogLevelError::Filter { filter: filter.to_owned(), problem };
     let normal = normalised(filter).map_err(failed)?;
-    EnvFilter::try_new(normal).map_err(|error| failed(error.to_string()))
+    EnvFilter::try_new(aliases::expand(&normal)).map_err(|error| failed(error.to_string()))
 }
 
 #[cfg(test)]

@@ -15,14 +15,14 @@ const MIB: u64 = 1024 * 1024;
 
 /// The shares of one budget.
 #[derive(Clone, Copy, Debug)]
-pub struct Shares {
+pub struct MemoryBudget {
     budget_bytes: u64,
 }
 
-impl Shares {
+impl MemoryBudget {
     /// Of so many bytes; `None` when it is not known what the process may take: then of memory in plenty.
-    pub fn of(budget_bytes: Option<u64>) -> Shares {
-        Shares { budget_bytes: budget_bytes.unwrap_or(u64::MAX) }
+    pub fn of(budget_bytes: Option<u64>) -> MemoryBudget {
+        MemoryBudget { budget_bytes: budget_bytes.unwrap_or(u64::MAX) }
     }
 
     /// One part in so many, between two bounds.
@@ -98,39 +98,39 @@ mod tests {
     use super::*;
 
     /// What all shares come to at worst, with a link of two kinds to two peers and 17 groups.
-    fn all(shares: Shares) -> u64 {
-        let node = shares.of_node();
+    fn all(budget: MemoryBudget) -> u64 {
+        let node = budget.of_node();
         let parts = [
-            shares.mailboxes_bytes(),
-            shares.client_inbox_bytes(),
-            shares.large_packets_bytes(),
-            shares.peer_outgoing_bytes() * 2,
-            shares.peer_inbox_bytes(),
+            budget.mailboxes_bytes(),
+            budget.client_inbox_bytes(),
+            budget.large_packets_bytes(),
+            budget.peer_outgoing_bytes() * 2,
+            budget.peer_inbox_bytes(),
             node.streams_bytes_max,
             node.entries_bytes_max * 17,
         ];
-        shares.body_cache_bytes(64 * MIB) + parts.map(|part| u64::try_from(part).unwrap()).iter().sum::<u64>()
+        budget.body_cache_bytes(64 * MIB) + parts.map(|part| u64::try_from(part).unwrap()).iter().sum::<u64>()
     }
 
     #[test]
     fn shares_of_little_memory_leave_room_for_the_node_itself() {
         for mib in [256, 512, 1024, 4096] {
             let budget = mib * MIB;
-            let sum = all(Shares::of(Some(budget)));
+            let sum = all(MemoryBudget::of(Some(budget)));
             assert!(sum * 100 <= budget * 75, "{} of {mib} MiB", sum / MIB);
         }
     }
 
     #[test]
     fn with_memory_in_plenty_each_part_has_what_its_own_limit_says() {
-        let plenty = Shares::of(None);
+        let plenty = MemoryBudget::of(None);
         assert_eq!(plenty.of_node().stream_bytes_max, MemoryShares::default().stream_bytes_max);
         assert_eq!(plenty.mailbox_bytes(), MAILBOX_DIRECT_BYTES_MAX);
         assert_eq!(plenty.body_cache_bytes(64 * MIB), 64 * MIB);
         assert_eq!(plenty.packet_bytes(u32::MAX), u32::MAX);
-        assert_eq!(Shares::of(Some(1024 * MIB)).packet_bytes(256 << 20), 16 << 20);
-        assert_eq!(Shares::of(Some(128 * MIB)).packet_bytes(8 << 20), 4 << 20);
-        assert_eq!(Shares::of(Some(16 * 1024 * MIB)).of_node().uncommitted_bytes_max, 64 * MIB);
-        assert_eq!(Shares::of(Some(256 * MIB)).body_cache_bytes(64 * MIB), 32 * MIB);
+        assert_eq!(MemoryBudget::of(Some(1024 * MIB)).packet_bytes(256 << 20), 16 << 20);
+        assert_eq!(MemoryBudget::of(Some(128 * MIB)).packet_bytes(8 << 20), 4 << 20);
+        assert_eq!(MemoryBudget::of(Some(16 * 1024 * MIB)).of_node().uncommitted_bytes_max, 64 * MIB);
+        assert_eq!(MemoryBudget::of(Some(256 * MIB)).body_cache_bytes(64 * MIB), 32 * MIB);
     }
 }

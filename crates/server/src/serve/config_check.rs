@@ -9,7 +9,8 @@ use std::sync::Arc;
 use crate::admin::guard::Rules;
 use crate::limits::CONFIG_LOOK_EVERY;
 use crate::net::listener_tls::{Stamp, stamp};
-use crate::worker::router::Edge;
+use crate::status::diagnostics::Diagnostics;
+use crate::status::metrics::Metrics;
 
 /// What is wrong with a configuration file, or with the token that it names; `None` for one that a node would start with. Certificates
 /// are looked after by those who use them.
@@ -24,12 +25,12 @@ fn fault(file: &Path) -> Option<String> {
 }
 
 /// Looks again and again, until the task is dropped.
-pub async fn watch(file: Arc<Path>, edge: Arc<Edge>) {
+pub async fn watch(file: Arc<Path>, metrics: Arc<Metrics>, diagnostics: Arc<Diagnostics>) {
     let mut seen: Option<Stamp> = stamp(&file);
     loop {
         tokio::time::sleep(CONFIG_LOOK_EVERY).await;
         let now = stamp(&file);
-        let is_wrong = edge.configuration_fault.lock().is_some();
+        let is_wrong = diagnostics.configuration_fault.lock().is_some();
         if now == seen && !is_wrong {
             continue;
         }
@@ -42,8 +43,8 @@ pub async fn watch(file: Arc<Path>, edge: Arc<Edge>) {
                 "the configuration on disk is wrong: the node would not start again with it"
             );
         }
-        edge.metrics.configuration_broken.set(u64::from(found.is_some()));
-        *edge.configuration_fault.lock() = found;
+        metrics.configuration_broken.set(u64::from(found.is_some()));
+        *diagnostics.configuration_fault.lock() = found;
     }
 }
 

@@ -15,43 +15,45 @@ use quorate_storage::{Log, LostEntry, Offer};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
-use crate::admin::starting::Waiting;
 use crate::disk::damaged::Damaged;
 use crate::disk::data_dir::{BootError, DataFolder, Recovered};
-use crate::disk::disk_full::Space;
+use crate::disk::disk_full::DiskReserve;
 use crate::disk::founding::{Founding, Settings};
 use crate::disk::snapshots::Install;
 use crate::net::hello::{Hello, LinkKind};
 use crate::net::peer::{Links, PeerPlace};
 use crate::peers::receiver::PeerReceiver;
-use crate::peers::repair::{self, Others, ServedLog};
+use crate::peers::repair::{self, RepairPeers, ServedLog};
 use crate::peers::witness;
 use crate::process::exit::chain;
-use crate::serve::daemon::{Addresses, FirstStart, StartError};
+use crate::serve::error::StartError;
+use crate::serve::first_start::FirstStart;
+use crate::serve::sockets::Addresses;
 use crate::status::events::NodeEvent;
 use crate::status::metrics::Metrics;
+use crate::status::startup::StartupStatus;
 
 /// Pause before other nodes are asked again for what is lost.
 const MEND_PAUSE: std::time::Duration = std::time::Duration::from_millis(500);
 
 /// What it takes to bring damaged storage back.
-pub struct Anew<'a> {
+pub struct Recovery<'a> {
     /// Who may have what is damaged here; `None` without other nodes.
-    pub others: Option<&'a Arc<Others>>,
+    pub others: Option<&'a Arc<RepairPeers>>,
     /// What answers those who ask this node.
     pub receiver: &'a PeerReceiver,
     pub config: &'a Config,
     /// Of the cluster that the node was in.
     pub founding: &'a Founding,
-    pub links: Option<&'a Arc<Links<PeerReceiver>>>,
+    pub links: Option<&'a Arc<Links>>,
     pub addresses: &'a Addresses,
-    pub space: &'a Arc<Space>,
+    pub reserve: &'a Arc<DiskReserve>,
     pub metrics: &'a Metrics,
     /// What others are told of the wait.
-    pub waiting: &'a Waiting,
+    pub waiting: &'a StartupStatus,
 }
 
-impl Anew<'_> {
+impl Recovery<'_> {
     /// Brings storage back; if it is damaged, by joining anew. Gives the peers too if the cluster has named them.
     pub fn recover(
         &self,
@@ -111,7 +113,7 @@ impl Anew<'_> {
         })?;
         self.receiver.serve_repairs(None);
         drop(remains);
-        folder.begin_anew(&damaged, joined.id, joined.founding, storage)?;
+        folder.rejoin(&damaged, joined.id, joined.founding, storage)?;
         tracing::warn!(
             given_up = damaged.node_id(),
             node_id = joined.id.0,
@@ -223,7 +225,7 @@ impl Anew<'_> {
         let install = Install {
             checkpoints: recovered.checkpoints.clone(),
             bodies: recovered.log.bodies(),
-            space: self.space.clone(),
+            reserve: self.reserve.clone(),
         };
         for (name, address) in others.places() {
             let fetched =
@@ -296,7 +298,7 @@ impl Anew<'_> {
 
 /// What is to be told of a node that has joined anew.
 pub fn event(damaged: &Damaged) -> NodeEvent {
-    NodeEvent::JoinedAnew(format!(
+    NodeEvent::Rejoined(format!(
         "The node was node {} and has joined anew, because its state was damaged: {}. What is left of it is kept in {}.",
         damaged.node_id(),
         damaged.reason(),

@@ -67,10 +67,10 @@ pub fn address_text(address: Option<SocketAddr>) -> String {
 
 /// Which lines there is still room for.
 #[derive(Default)]
-pub struct ClientLog(Mutex<Room>);
+pub struct ClientLog(Mutex<Budget>);
 
 #[derive(Default)]
-struct Room {
+struct Budget {
     usual: Allowance,
     unusual: Allowance,
     left_out: LeftOut,
@@ -89,15 +89,15 @@ struct LeftOut {
 impl ClientLog {
     /// A CONNECT was accepted.
     pub fn connected(&self, who: Who<'_>, now: Duration) {
-        let shown = self.shows(now, |room| (&mut room.usual, &mut room.left_out.connects));
+        let shown = self.shows(now, |budget| (&mut budget.usual, &mut budget.left_out.connects));
         let (client_id, address, listener) = (who.client_id.unwrap_or_default(), who.address(), who.listener);
         line!(shown, client_id, address, listener, "client connected");
     }
 
     /// An accepted connection has ended. `usual`: as the client wanted.
     pub fn ended(&self, who: Who<'_>, cause: &'static str, reason: &str, usual: bool, now: Duration) {
-        let shown = self.shows(now, |room| {
-            (if usual { &mut room.usual } else { &mut room.unusual }, &mut room.left_out.ends)
+        let shown = self.shows(now, |budget| {
+            (if usual { &mut budget.usual } else { &mut budget.unusual }, &mut budget.left_out.ends)
         });
         let (client_id, address, listener) = (who.client_id.unwrap_or_default(), who.address(), who.listener);
         line!(shown, client_id, address, listener, cause, reason, "client disconnected");
@@ -105,7 +105,7 @@ impl ClientLog {
 
     /// Messages of a client wait, and the client cannot be told.
     pub fn held(&self, who: Who<'_>, reason: &str, now: Duration) {
-        let shown = self.shows(now, |room| (&mut room.unusual, &mut room.left_out.waits));
+        let shown = self.shows(now, |budget| (&mut budget.unusual, &mut budget.left_out.waits));
         let (client_id, address, listener) = (who.client_id.unwrap_or_default(), who.address(), who.listener);
         line!(
             shown,
@@ -119,19 +119,19 @@ impl ClientLog {
 
     /// A connection has ended before a CONNECT was accepted.
     pub fn refused(&self, who: Who<'_>, cause: &'static str, reason: &str, now: Duration) {
-        let shown = self.shows(now, |room| (&mut room.unusual, &mut room.left_out.refusals));
+        let shown = self.shows(now, |budget| (&mut budget.unusual, &mut budget.left_out.refusals));
         let (client_id, address, listener) = (who.client_id, who.address(), who.listener);
         line!(shown, client_id, address, listener, cause, reason, "client refused");
     }
 
     /// Whether a line is written at INFO.
-    fn shows(&self, now: Duration, of: impl Fn(&mut Room) -> (&mut Allowance, &mut u64)) -> bool {
+    fn shows(&self, now: Duration, of: impl Fn(&mut Budget) -> (&mut Allowance, &mut u64)) -> bool {
         // A line that nobody wants takes nobody's room.
         if !tracing::enabled!(Level::INFO) {
             return false;
         }
-        let mut room = self.0.lock();
-        let (allowance, left_out) = of(&mut room);
+        let mut budget = self.0.lock();
+        let (allowance, left_out) = of(&mut budget);
         let shown = allowance.take(CLIENT_LINES_AT_ONCE, CLIENT_LINE_EVERY, now);
         // At DEBUG it is written all the same.
         if !shown && !tracing::enabled!(Level::DEBUG) {
@@ -154,13 +154,13 @@ impl ClientLog {
     }
 
     fn left_out(&self, now: Duration) -> Option<LeftOut> {
-        let mut room = self.0.lock();
-        let due = now.saturating_sub(room.told_at) >= CLIENT_LINES_TOLD_EVERY;
-        if !due || room.left_out == LeftOut::default() {
+        let mut budget = self.0.lock();
+        let due = now.saturating_sub(budget.told_at) >= CLIENT_LINES_TOLD_EVERY;
+        if !due || budget.left_out == LeftOut::default() {
             return None;
         }
-        room.told_at = now;
-        Some(std::mem::take(&mut room.left_out))
+        budget.told_at = now;
+        Some(std::mem::take(&mut budget.left_out))
     }
 }
 

@@ -9,19 +9,16 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_state::NodeId;
 use serde::{Deserialize, Serialize};
 
-use crate::inquiry::{Answer, Inquiry, ask};
 use crate::limits::{
     CONTEST_EVERY, CONTEST_TOLD_EVERY, CONTEST_WINDOW, CONTESTS_AT_ONCE, ENDS_MAX, ENDS_OF_CLIENT_MAX,
 };
 use crate::status::client_log::{Allowance, address_text};
-use crate::worker::router::Edge;
 
 /// The last ends.
 #[derive(Default)]
-pub struct Endings(Mutex<Seen>);
+pub struct Disconnects(Mutex<Seen>);
 
 #[derive(Default)]
 struct Seen {
@@ -87,7 +84,7 @@ impl Contest {
     }
 }
 
-impl Endings {
+impl Disconnects {
     /// A connection has ended.
     pub fn note(&self, ended: Ended) {
         let mut seen = self.0.lock();
@@ -158,40 +155,6 @@ impl Ended {
     }
 }
 
-/// The last ends of a client on all nodes that answer, newest first, each with its node.
-pub async fn of_cluster(edge: &Edge, client_id: &str) -> Vec<(NodeId, EndSeen)> {
-    let mut ends = of_peers(edge, client_id).await;
-    ends.extend(edge.endings.of_client(client_id, edge.clock.now()).into_iter().map(|end| (edge.node, end)));
-    ends.sort_by_key(|(_, end)| end.ago_ms);
-    ends
-}
-
-/// As [`of_cluster`], without this node.
-async fn of_peers(edge: &Edge, client_id: &str) -> Vec<(NodeId, EndSeen)> {
-    let peers = edge.links.as_ref().map(|links| links.connected()).unwrap_or_default();
-    let answers = peers.into_iter().map(|node| async move {
-        match ask(edge, node, Inquiry::Ends { client_id: client_id.to_owned() }).await {
-            Some(Answer::Ends(ends, _)) => ends.into_iter().map(|end| (node, end)).collect(),
-            _ => Vec::new(),
-        }
-    });
-    futures_util::future::join_all(answers).await.into_iter().flatten().collect()
-}
-
-/// Puts the address of the other side into a contest when that side connects to another node.
-pub async fn find_rival(edge: &Edge, contest: &mut Contest) {
-    let window = u64::try_from(CONTEST_WINDOW.as_millis()).unwrap_or(u64::MAX);
-    let ends = of_peers(edge, &contest.client_id).await;
-    let rival = ends
-        .into_iter()
-        .filter(|(_, end)| end.taken_over && end.ago_ms < window)
-        .min_by_key(|(_, end)| end.ago_ms);
-    if let Some((node, end)) = rival {
-        contest.addresses.truncate(1);
-        contest.addresses.push(format!("{} at {}", end.address, edge.lookout.name(node)));
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -205,41 +168,41 @@ mod tests {
 
     #[test]
     fn identifier_taken_over_twice_is_a_contest_and_told_once() {
-        let endings = Endings::default();
-        endings.note(ended("a", 1, true, 1));
-        endings.note(ended("b", 2, true, 1));
-        assert_eq!(endings.contests(SECOND * 2), [], "one takeover is a client that came again");
-        endings.note(ended("a", 3, true, 3));
+        let disconnects = Disconnects::default();
+        disconnects.note(ended("a", 1, true, 1));
+        disconnects.note(ended("b", 2, true, 1));
+        assert_eq!(disconnects.contests(SECOND * 2), [], "one takeover is a client that came again");
+        disconnects.note(ended("a", 3, true, 3));
         let addresses = vec!["192.0.2.1:3".to_owned(), "192.0.2.1:1".to_owned()];
         let contest = Contest { client_id: "a".to_owned(), takeovers: 2, addresses };
-        assert_eq!(endings.contests(SECOND * 4), [contest]);
-        endings.note(ended("a", 1, true, 5));
-        assert_eq!(endings.contests(SECOND * 6), []);
+        assert_eq!(disconnects.contests(SECOND * 4), [contest]);
+        disconnects.note(ended("a", 1, true, 5));
+        assert_eq!(disconnects.contests(SECOND * 6), []);
         let later = CONTEST_TOLD_EVERY + SECOND * 5;
-        endings.note(Ended { at: later, ..ended("a", 1, true, 0) });
-        endings.note(Ended { at: later, ..ended("a", 3, true, 0) });
-        assert_eq!(endings.contests(later).len(), 1, "it goes on");
+        disconnects.note(Ended { at: later, ..ended("a", 1, true, 0) });
+        disconnects.note(Ended { at: later, ..ended("a", 3, true, 0) });
+        assert_eq!(disconnects.contests(later).len(), 1, "it goes on");
         let long_after = later + CONTEST_WINDOW;
-        endings.note(Ended { at: long_after, ..ended("b", 1, true, 0) });
-        assert_eq!(endings.contests(long_after), [], "long after the first");
+        disconnects.note(Ended { at: long_after, ..ended("b", 1, true, 0) });
+        assert_eq!(disconnects.contests(long_after), [], "long after the first");
     }
 
     #[test]
     fn contests_are_told_a_few_at_a_time_and_ends_are_bounded() {
-        let endings = Endings::default();
+        let disconnects = Disconnects::default();
         for number in 0..100 {
             for port in [1, 2] {
-                endings.note(ended(&format!("c{number}"), port, true, 1));
+                disconnects.note(ended(&format!("c{number}"), port, true, 1));
             }
         }
-        assert_eq!(endings.contests(SECOND * 2).len(), CONTESTS_AT_ONCE as usize);
+        assert_eq!(disconnects.contests(SECOND * 2).len(), CONTESTS_AT_ONCE as usize);
         for _ in 0..=ENDS_MAX {
-            endings.note(ended("d", 1, false, 2));
+            disconnects.note(ended("d", 1, false, 2));
         }
-        assert_eq!(endings.of_client("d", SECOND * 3).len(), ENDS_OF_CLIENT_MAX);
-        let kept = endings.of_client("c0", SECOND * 3);
+        assert_eq!(disconnects.of_client("d", SECOND * 3).len(), ENDS_OF_CLIENT_MAX);
+        let kept = disconnects.of_client("c0", SECOND * 3);
         assert_eq!(kept.len(), 2, "a storm of ends leaves takeovers");
         assert_eq!((kept[0].ago_ms, kept[0].taken_over), (2000, true));
-        assert_eq!(endings.0.lock().ends.len(), ENDS_MAX);
+        assert_eq!(disconnects.0.lock().ends.len(), ENDS_MAX);
     }
 }

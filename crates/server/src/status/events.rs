@@ -6,13 +6,14 @@
 //! Limits: `NODE_EVENTS_MAX` events, each with at most `NODE_EVENT_TEXT_BYTES_MAX` bytes of text: half a mebibyte.
 
 use std::collections::VecDeque;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_state::command::Duty;
 use quorate_state::{GroupId, NodeId};
 
 use crate::limits::{NODE_EVENT_TEXT_BYTES_MAX, NODE_EVENTS_MAX};
+use crate::process::clock::unix_ms;
 use crate::status::disconnects::Contest;
 use crate::status::headroom::Shortage;
 
@@ -84,7 +85,7 @@ pub enum NodeEvent {
     /// What a backup came to.
     Backup(String),
     /// The node's state was damaged, and it has joined anew: what was given up, and where the damaged state is.
-    JoinedAnew(String),
+    Rejoined(String),
 }
 
 impl NodeEvent {
@@ -137,7 +138,7 @@ impl NodeEvent {
             NodeEvent::LogLevelChanged(_) => "log_level_changed",
             NodeEvent::Trace(_) => "trace",
             NodeEvent::Backup(_) => "backup",
-            NodeEvent::JoinedAnew(_) => "joined_anew",
+            NodeEvent::Rejoined(_) => "joined_anew",
         }
     }
 
@@ -216,7 +217,7 @@ impl NodeEvent {
             NodeEvent::ConfigurationApplied(keys) => format!("In force now: {}.", keys.join(", ")),
             NodeEvent::ConfigurationRefused(error) => format!("The configuration was refused: {error}."),
             NodeEvent::LogLevelChanged(filter) => format!("The log's filter is {filter}."),
-            NodeEvent::Trace(what) | NodeEvent::Backup(what) | NodeEvent::JoinedAnew(what) => what.clone(),
+            NodeEvent::Trace(what) | NodeEvent::Backup(what) | NodeEvent::Rejoined(what) => what.clone(),
         };
         if text.len() > NODE_EVENT_TEXT_BYTES_MAX {
             let end = (0..=NODE_EVENT_TEXT_BYTES_MAX).rev().find(|end| text.is_char_boundary(*end));
@@ -303,12 +304,6 @@ impl NodeEvents {
         let missed = if after.is_some() { first.saturating_sub(begin.max(ring.first_seq)) } else { 0 };
         Page { missed, next: events.last().map_or(last, |event| event.seq), events }
     }
-}
-
-/// Unix milliseconds, for people: nothing is decided by it.
-pub fn unix_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

@@ -24,7 +24,7 @@ enum Combine {
     Sum,
     Highest,
     /// It says something of one node only.
-    Apart,
+    SplitCluster,
 }
 
 /// Figures that are read as they are. Names are those of topics, below `$SYS/broker` and `$SYS/nodes/NAME`.
@@ -33,21 +33,21 @@ const FIGURES: [(&str, Combine); 24] = [
     ("bytes/sent", Combine::Sum),
     ("clients/connected", Combine::Sum),
     ("clients/disconnected", Combine::Sum),
-    ("clients/maximum", Combine::Apart),
+    ("clients/maximum", Combine::SplitCluster),
     (CLUSTER_MAXIMUM, Combine::Highest),
-    ("incarnation", Combine::Apart),
-    ("leads", Combine::Apart),
+    ("incarnation", Combine::SplitCluster),
+    ("leads", Combine::SplitCluster),
     ("messages/inflight", Combine::Sum),
     ("messages/received", Combine::Sum),
     ("messages/sent", Combine::Sum),
-    (LATENCY_P50_US, Combine::Apart),
-    (LATENCY_P99_US, Combine::Apart),
+    (LATENCY_P50_US, Combine::SplitCluster),
+    (LATENCY_P99_US, Combine::SplitCluster),
     ("publish/bytes/received", Combine::Sum),
     ("publish/bytes/sent", Combine::Sum),
     ("publish/messages/dropped", Combine::Sum),
     ("publish/messages/received", Combine::Sum),
     ("publish/messages/sent", Combine::Sum),
-    ("ready", Combine::Apart),
+    ("ready", Combine::SplitCluster),
     ("retained messages/count", Combine::Sum),
     ("store/messages/bytes", Combine::Sum),
     ("store/messages/count", Combine::Sum),
@@ -164,8 +164,8 @@ impl Figures {
     fn combined<'a>(nodes: impl Iterator<Item = &'a Figures>) -> Figures {
         let mut cluster = Figures::default();
         for (name, value) in nodes.flat_map(|node| &node.0) {
-            let combine = combine_of(name).unwrap_or(Combine::Apart);
-            if combine == Combine::Apart {
+            let combine = combine_of(name).unwrap_or(Combine::SplitCluster);
+            if combine == Combine::SplitCluster {
                 continue;
             }
             let name = if name == CLUSTER_MAXIMUM { "clients/maximum" } else { name };
@@ -209,7 +209,7 @@ impl OwnFigures {
         metrics: &Metrics,
         status: &NodeStatus,
         transient_subscriptions: usize,
-        heard: &Heard,
+        heard: &PeerFigures,
         now: Duration,
     ) -> Figures {
         let connected = metrics.connections();
@@ -267,7 +267,7 @@ fn count(number: usize) -> u64 {
 
 /// The figures of other nodes, as they last came.
 #[derive(Default)]
-pub struct Heard(BTreeMap<NodeId, Told>);
+pub struct PeerFigures(BTreeMap<NodeId, Told>);
 
 /// What a peer told last, and what it had told before.
 struct Told {
@@ -276,7 +276,7 @@ struct Told {
     before: Option<(Duration, Figures)>,
 }
 
-impl Heard {
+impl PeerFigures {
     /// A peer told its figures. Those of a new one are not kept when there are too many.
     pub fn note(&mut self, peer: NodeId, figures: Figures, now: Duration) {
         if self.0.len() < HEARD_NODES_MAX || self.0.contains_key(&peer) {
@@ -337,7 +337,7 @@ pub fn members(status: &NodeStatus) -> Vec<Member> {
 
 /// All topics with their payloads, those of the cluster first. A member that nothing was heard of is shown as not ready,
 /// without other figures.
-pub fn topics(own: (NodeId, &Figures), heard: &Heard, members: &[Member]) -> Vec<(String, String)> {
+pub fn topics(own: (NodeId, &Figures), heard: &PeerFigures, members: &[Member]) -> Vec<(String, String)> {
     let mut topics = Vec::new();
     let cluster = Figures::combined(heard.figures().chain([own.1]));
     cluster.topics("$SYS/broker", &mut topics);

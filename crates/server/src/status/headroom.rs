@@ -1,6 +1,6 @@
-//! What room the node has left: on the disk of its data, and for open files.
+//! Free disk space and file descriptors, and the thresholds at which clients are refused.
 //!
-//! Owns: [`Room`], and looking every second. Does not: free anything.
+//! Owns: [`Headroom`]. Does not: poll (`watch::disk_space`) or free anything (`disk::disk_full`).
 //! Invariants: clients get no file beyond `FILES_RESERVED` of what the process may open: the admin listener, links to peers and
 //! storage go on when clients have taken the rest. Messages are taken in while more is free than `storage.disk_soft_bytes`. What
 //! cannot be found out is no trouble.
@@ -9,24 +9,16 @@
 use std::fmt;
 use std::fs::File;
 use std::os::fd::AsRawFd;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use quorate_node::Event;
 use quorate_node::client::Intake;
-use quorate_storage::Disk;
 
-use crate::disk::disk_full::Space;
 use crate::limits::{
-    DISK_FREE_BYTES_ENOUGH, DISK_FREE_BYTES_MIN, DISK_KEPT_BYTES, DISK_SOFT_MARGIN_BYTES_MAX, FILES_RESERVED,
-    LOOK_EVERY,
+    DISK_FREE_BYTES_ENOUGH, DISK_FREE_BYTES_MIN, DISK_SOFT_MARGIN_BYTES_MAX, FILES_RESERVED,
 };
-use crate::status::events::NodeEvent;
-use crate::status::metrics::process::open_files_max;
-use crate::worker::router::Edge;
 
 /// The figures of the last look.
-pub struct Room {
+pub struct Headroom {
     /// Free bytes of the disk while they are too few; `u64::MAX` while they are enough.
     disk_low_bytes: AtomicU64,
     /// With fewer free bytes no message is taken in; 0 for no such limit.
@@ -39,9 +31,9 @@ pub struct Room {
     files_max: AtomicU64,
 }
 
-impl Default for Room {
+impl Default for Headroom {
     fn default() -> Self {
-        Room {
+        Headroom {
             disk_low_bytes: AtomicU64::new(u64::MAX),
             disk_soft_bytes: AtomicU64::new(0),
             closed: AtomicBool::new(false),
@@ -82,7 +74,7 @@ pub struct NoFiles {
     pub files_max: u64,
 }
 
-impl Room {
+impl Headroom {
     /// From the next look on no message is taken in with fewer free bytes; 0 for no such limit.
     pub fn limit_disk(&self, disk_soft_bytes: u64) {
         self.disk_soft_bytes.store(disk_soft_bytes, Ordering::Relaxed);
@@ -114,7 +106,7 @@ impl Room {
     }
 
     /// Free bytes from which on the disk has no trouble of any kind.
-    fn enough_bytes(&self) -> u64 {
+    pub fn enough_bytes(&self) -> u64 {
         with_margin(self.disk_soft_bytes.load(Ordering::Relaxed)).max(DISK_FREE_BYTES_ENOUGH)
     }
 
@@ -129,7 +121,8 @@ impl Room {
         })
     }
 
-    fn note_files(&self, files_max: Option<u64>) {
+    /// Records the limit of open files.
+    pub fn note_files(&self, files_max: Option<u64>) {
         self.files_max.store(files_max.unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
@@ -160,65 +153,13 @@ fn with_margin(soft_bytes: u64) -> u64 {
     soft_bytes.saturating_add((soft_bytes / 4).min(DISK_SOFT_MARGIN_BYTES_MAX))
 }
 
-/// Looks every second, until the task is dropped. A disk that does not even say how much is free holds up one thread and this
-/// task, nothing else.
-pub async fn watch(edge: Arc<Edge>, disk: Arc<dyn Disk>, space: Arc<Space>) {
-    loop {
-        let (disk, space) = (disk.clone(), space.clone());
-        let enough_bytes = edge.room.enough_bytes();
-        let look = move || {
-            let usage = disk.usage().ok();
-            match usage {
-                Some(usage) if usage.available_bytes < DISK_KEPT_BYTES => _ = space.give_back(),
-                Some(usage) => space.renew(usage.available_bytes, enough_bytes),
-                None => (),
-            }
-            (usage, open_files_max())
-        };
-        if let Ok((usage, files_max)) = tokio::task::spawn_blocking(look).await {
-            let before = edge.room.intake();
-            let free_bytes = usage.map_or(u64::MAX, |usage| usage.available_bytes);
-            edge.room.note_disk(free_bytes);
-            edge.room.note_files(files_max);
-            tell(&edge, before, free_bytes);
-        }
-        tokio::time::sleep(LOOK_EVERY).await;
-    }
-}
-
-/// Tells operators whether messages are taken in, when that has changed.
-fn tell(edge: &Edge, before: Intake, free_bytes: u64) {
-    let intake = edge.room.intake();
-    if intake == before {
-        return;
-    }
-    edge.inbox.report(Event::DiskLow(intake == Intake::Closed));
-    match edge.room.shortage() {
-        Some(shortage) => {
-            edge.metrics.disk_low.set(1);
-            edge.events.note(&NodeEvent::DiskLow(shortage));
-            tracing::warn!(
-                free_bytes,
-                needed_bytes = shortage.needed_bytes,
-                setting = "storage.disk_soft_bytes",
-                "the disk has little room left: no message is taken in until there is more"
-            );
-        }
-        None => {
-            edge.metrics.disk_low.set(0);
-            edge.events.note(&NodeEvent::DiskEnough);
-            tracing::info!(free_bytes, "the disk has room again: messages are taken in");
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn disk_is_low_below_the_least_and_until_there_is_enough() {
-        let room = Room::default();
+        let headroom = Headroom::default();
         let mut low = Vec::new();
         for free in [
             DISK_FREE_BYTES_ENOUGH,
@@ -230,8 +171,8 @@ mod tests {
             DISK_FREE_BYTES_ENOUGH,
             DISK_FREE_BYTES_MIN,
         ] {
-            room.note_disk(free);
-            low.push(room.disk_trouble().is_some());
+            headroom.note_disk(free);
+            low.push(headroom.disk_trouble().is_some());
         }
         assert_eq!(low, [false, false, true, true, true, true, false, false]);
     }
@@ -239,11 +180,11 @@ mod tests {
     #[test]
     fn intake_is_closed_below_the_soft_limit_and_until_there_is_more() {
         const MIB: u64 = 1 << 20;
-        let room = Room::default();
+        let headroom = Headroom::default();
         let look = |soft: u64, free: u64| {
-            room.limit_disk(soft * MIB);
-            room.note_disk(free * MIB);
-            room.intake() == Intake::Closed
+            headroom.limit_disk(soft * MIB);
+            headroom.note_disk(free * MIB);
+            headroom.intake() == Intake::Closed
         };
         assert!(!look(0, 0), "no limit");
         let closed = [256, 255, 256, 319, 320, 300].map(|free| look(256, free));
@@ -252,29 +193,29 @@ mod tests {
         assert_eq!(closed, [false, true, true, false], "the margin is bounded");
         assert!(look(100, 99) && !look(0, 99), "a limit that is lifted");
         assert!(look(100, 99));
-        let text = room.shortage().unwrap().to_string();
+        let text = headroom.shortage().unwrap().to_string();
         assert!(
             text.starts_with("99 MiB are free") && text.contains("storage.disk_soft_bytes asks for 125 MiB")
         );
-        room.note_disk(u64::MAX);
-        assert_eq!(room.shortage(), None);
-        assert_eq!(room.intake(), Intake::Open, "what is not known is no trouble");
+        headroom.note_disk(u64::MAX);
+        assert_eq!(headroom.shortage(), None);
+        assert_eq!(headroom.intake(), Intake::Open, "what is not known is no trouble");
     }
 
     #[test]
     fn last_files_are_not_for_clients() {
-        let room = Room::default();
+        let headroom = Headroom::default();
         let file = File::open("/dev/null").unwrap();
         let number = u64::try_from(file.as_raw_fd()).unwrap();
-        assert_eq!(room.lets_in(&file), Ok(()), "a limit that is not known limits nothing");
+        assert_eq!(headroom.lets_in(&file), Ok(()), "a limit that is not known limits nothing");
         for (files_max, expected) in [
             (number + FILES_RESERVED + 1, Ok(())),
             (number + FILES_RESERVED, Err(NoFiles { files_max: number + FILES_RESERVED })),
             (1, Err(NoFiles { files_max: 1 })),
         ] {
-            room.note_files(Some(files_max));
-            assert_eq!(room.lets_in(&file), expected);
+            headroom.note_files(Some(files_max));
+            assert_eq!(headroom.lets_in(&file), expected);
         }
-        assert!(room.has_files().unwrap_err().contains("LimitNOFILE"));
+        assert!(headroom.has_files().unwrap_err().contains("LimitNOFILE"));
     }
 }

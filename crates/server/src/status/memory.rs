@@ -1,24 +1,18 @@
 //! What memory the process may take, what it takes, and how short it is.
 //!
-//! Owns: [`Memory`], finding the limit that the system sets, and looking several times a second. Does not: free anything, or
+//! Owns: [`Memory`] and finding the limit that the system sets. Does not: free anything, or
 //! decide what is refused; `quorate_node::client` does, by [`Pressure`].
 //! Invariants: pressure comes at one limit and goes at a lower one, so that it does not come and go with each look. What cannot
 //! be found out is no trouble.
-//! Limits: `MEMORY_HIGH_PERCENT`, `MEMORY_FULL_PERCENT`, `MEMORY_MARGIN_PERCENT`, `MEMORY_LOOK_EVERY`, `MEMORY_CALM`.
+//! Limits: `MEMORY_HIGH_PERCENT`, `MEMORY_FULL_PERCENT`, `MEMORY_MARGIN_PERCENT`.
 
 use std::fs;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
-use std::sync::mpsc::{Receiver, RecvTimeoutError};
-use std::time::Duration;
 
 use quorate_node::client::Pressure;
 
-use crate::limits::{
-    MEMORY_CALM, MEMORY_FULL_PERCENT, MEMORY_HIGH_PERCENT, MEMORY_LOOK_EVERY, MEMORY_MARGIN_PERCENT,
-};
-use crate::worker::router::Edge;
+use crate::limits::{MEMORY_FULL_PERCENT, MEMORY_HIGH_PERCENT, MEMORY_MARGIN_PERCENT};
 
 /// The figures of the last look.
 #[derive(Default)]
@@ -30,7 +24,8 @@ pub struct Memory {
     pressure: AtomicU8,
 }
 
-fn number_of(pressure: Pressure) -> u8 {
+/// The value of the pressure gauge.
+pub fn number_of(pressure: Pressure) -> u8 {
     match pressure {
         Pressure::None => 0,
         Pressure::High => 1,
@@ -92,75 +87,6 @@ impl Memory {
         };
         self.used_bytes.store(used_bytes, Ordering::Relaxed);
         self.pressure.store(number_of(pressure), Ordering::Relaxed);
-    }
-}
-
-/// Looks until `stop` is disconnected. A thread of its own: with the sockets' threads at work, memory is short soonest.
-pub fn watch(edge: &Arc<Edge>, stop: &Receiver<()>) {
-    let memory = &edge.memory;
-    let mut teller = Teller::default();
-    edge.metrics.memory_budget.set(memory.budget_bytes());
-    loop {
-        if let Some(used_bytes) = resident_bytes() {
-            memory.note(used_bytes);
-            let pressure = memory.pressure();
-            edge.metrics.memory_used.set(used_bytes);
-            edge.metrics.memory_pressure.set(u64::from(number_of(pressure)));
-            if teller.note(pressure, edge.clock.now()) {
-                tell(memory, pressure);
-            }
-        }
-        match stop.recv_timeout(MEMORY_LOOK_EVERY) {
-            Err(RecvTimeoutError::Timeout) => (),
-            Ok(()) | Err(RecvTimeoutError::Disconnected) => return,
-        }
-    }
-}
-
-/// What operators were told last. Under load pressure comes and goes many times a second: more of it is news at once, less only
-/// when it has stayed so.
-#[derive(Default)]
-struct Teller {
-    told: Pressure,
-    /// When it was last as much as told.
-    seen_at: Duration,
-}
-
-impl Teller {
-    /// Whether there is something to tell.
-    fn note(&mut self, pressure: Pressure, now: Duration) -> bool {
-        let is_news =
-            pressure > self.told || (pressure < self.told && now.saturating_sub(self.seen_at) >= MEMORY_CALM);
-        if is_news {
-            self.told = pressure;
-        }
-        if pressure >= self.told {
-            self.seen_at = now;
-        }
-        is_news
-    }
-}
-
-fn tell(memory: &Memory, pressure: Pressure) {
-    let (used_bytes, budget_bytes) = (memory.used_bytes(), memory.budget_bytes());
-    match pressure {
-        Pressure::None => {
-            tracing::info!(
-                used_bytes,
-                budget_bytes,
-                "there is memory again: publishers are read as fast as they send"
-            );
-        }
-        Pressure::High => {
-            tracing::warn!(used_bytes, budget_bytes, "memory is short: publishers are read slowly");
-        }
-        Pressure::Full => {
-            tracing::warn!(
-                used_bytes,
-                budget_bytes,
-                "nearly no memory is left: clients and messages are refused"
-            );
-        }
     }
 }
 
@@ -244,28 +170,6 @@ mod tests {
         let unknown = Memory::new(Option::None);
         unknown.note(u64::MAX);
         assert_eq!(unknown.pressure(), None, "what is not known is no trouble");
-    }
-
-    #[test]
-    fn operators_are_told_of_more_at_once_and_of_less_when_it_stays() {
-        use Pressure::{Full, High, None};
-        let mut teller = Teller::default();
-        let calm = u64::try_from(MEMORY_CALM.as_millis()).unwrap();
-        let looks = [
-            (None, 0, false),
-            (High, 1, true),
-            (None, 2, false),
-            (High, 3, false),
-            (Full, 4, true),
-            (High, 5, false),
-            (None, 3 + calm, false),
-            (High, 4 + calm, true),
-            (None, 5 + calm, false),
-            (None, 4 + 2 * calm, true),
-        ];
-        for (pressure, at_ms, told) in looks {
-            assert_eq!(teller.note(pressure, Duration::from_millis(at_ms)), told, "{pressure:?} at {at_ms}");
-        }
     }
 
     #[test]

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use data_encoding::HEXLOWER;
 use parking_lot::Mutex;
 use quorate_api::{Direction, TracedPacket};
 use quorate_codec::{PacketType, TopicFilter};
@@ -15,7 +16,7 @@ use quorate_node::client::PacketRecord;
 use tokio::sync::mpsc;
 
 use crate::limits::{TRACE_QUEUE_PACKETS, TRACES_MAX};
-use crate::status::events::unix_ms;
+use crate::process::clock::unix_ms;
 
 /// What is watched.
 #[derive(Clone, Debug, PartialEq)]
@@ -39,7 +40,7 @@ pub struct Trace {
 
 /// All traces of a node.
 #[derive(Default)]
-pub struct Traces {
+pub struct PacketTraces {
     /// Moves whenever a trace begins or ends.
     generation: AtomicU64,
     running: Mutex<Vec<Arc<Trace>>>,
@@ -47,7 +48,7 @@ pub struct Traces {
 
 /// The reader's end of a trace; the trace ends when it is dropped.
 pub struct TraceHandle {
-    traces: Arc<Traces>,
+    traces: Arc<PacketTraces>,
     trace: Arc<Trace>,
     /// What was seen.
     pub packets: mpsc::Receiver<TracedPacket>,
@@ -57,7 +58,7 @@ pub struct TraceHandle {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TooMany;
 
-impl Traces {
+impl PacketTraces {
     /// Begins a trace.
     pub fn begin(
         self: &Arc<Self>,
@@ -177,7 +178,7 @@ fn line(client_id: &str, record: &PacketRecord, payload_bytes_max: usize) -> Tra
         reason: record.reason.map(|reason| reason.value()),
         bytes: count(record.bytes),
         payload_bytes: record.payload_bytes.map(count),
-        payload_hex: shown.then(|| crate::disk::founding::hex(payload)),
+        payload_hex: shown.then(|| HEXLOWER.encode(payload)),
         why: record.broke.as_ref().map(|rule| rule.as_str().to_owned()),
         dropped_before: 0,
     }
@@ -195,7 +196,7 @@ pub struct Watched {
 impl Watched {
     /// Looks whether traces have begun or ended. `Some` when the connection is to record otherwise from now on: with so
     /// many bytes of payloads, or nothing.
-    pub fn look(&mut self, traces: &Traces) -> Option<Option<usize>> {
+    pub fn look(&mut self, traces: &PacketTraces) -> Option<Option<usize>> {
         let generation = traces.generation();
         if generation == self.generation {
             return None;
@@ -205,12 +206,12 @@ impl Watched {
     }
 
     /// The client has said who it is. As [`Watched::look`].
-    pub fn identify(&mut self, client_id: &str, traces: &Traces) -> Option<Option<usize>> {
+    pub fn identify(&mut self, client_id: &str, traces: &PacketTraces) -> Option<Option<usize>> {
         self.client_id = Some(client_id.into());
         self.is_watched().then(|| self.choose(traces))
     }
 
-    fn choose(&mut self, traces: &Traces) -> Option<usize> {
+    fn choose(&mut self, traces: &PacketTraces) -> Option<usize> {
         self.traces = traces.of_client(self.client_id.as_deref());
         self.traces.iter().map(|trace| trace.payload_bytes_max).max()
     }
@@ -278,7 +279,7 @@ mod tests {
 
     #[test]
     fn connection_records_only_while_somebody_wants_it() {
-        let traces = Arc::new(Traces::default());
+        let traces = Arc::new(PacketTraces::default());
         let mut watched = Watched::default();
         assert_eq!(watched.look(&traces), None);
         assert_eq!(watched.identify("c", &traces), None);
@@ -303,7 +304,7 @@ mod tests {
 
     #[test]
     fn client_that_connects_is_watched_from_its_first_packet() {
-        let traces = Arc::new(Traces::default());
+        let traces = Arc::new(PacketTraces::default());
         let mut handle = traces.begin(Subject::Client("c".to_owned()), 0).ok().unwrap();
         for (client_id, seen) in [("c", 1), ("d", 0)] {
             let mut watched = Watched::default();
@@ -323,7 +324,7 @@ mod tests {
 
     #[test]
     fn end_of_a_connection_is_told_to_those_who_watch_its_client() {
-        let traces = Arc::new(Traces::default());
+        let traces = Arc::new(PacketTraces::default());
         let mut own = traces.begin(Subject::Client("c".to_owned()), 0).ok().unwrap();
         let mut by_topic = traces.begin(filter("#"), 0).ok().unwrap();
         traces.ended("d", true, "gone");
@@ -335,7 +336,7 @@ mod tests {
 
     #[test]
     fn slow_reader_loses_packets_and_learns_how_many() {
-        let traces = Arc::new(Traces::default());
+        let traces = Arc::new(PacketTraces::default());
         let mut handle = traces.begin(filter("#"), 0).ok().unwrap();
         let mut watched = Watched::default();
         watched.look(&traces);
@@ -349,7 +350,7 @@ mod tests {
 
     #[test]
     fn traces_at_once_are_limited() {
-        let traces = Arc::new(Traces::default());
+        let traces = Arc::new(PacketTraces::default());
         let mut handles: Vec<_> =
             (0..TRACES_MAX).map(|_| traces.begin(filter("#"), 0).ok().unwrap()).collect();
         assert!(traces.begin(filter("#"), 0).is_err());

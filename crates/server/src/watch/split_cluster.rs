@@ -6,7 +6,7 @@
 //! Owns: asking the listed nodes, the judgement, what follows from it for the clients of this node. Does not: merge clusters, move data.
 //! Invariants: of the clusters that the listed nodes are in, one is right for all that see the same: the one with most of them, else the
 //! one with the name that comes first. Nodes of all others are not ready, and their listeners are shut.
-//! Limits: `APART_ASK_EVERY`, `APART_WAIT_MAX`; at most `BOOTSTRAP_NODES_MAX` nodes are asked.
+//! Limits: `SPLIT_ASK_EVERY`, `SPLIT_WAIT_MAX`; at most `BOOTSTRAP_NODES_MAX` nodes are asked.
 //! See: docs/operations/bootstrap.md.
 
 use std::cmp::Reverse;
@@ -14,105 +14,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use parking_lot::Mutex;
 use quorate_config::Config;
 use tokio::task::JoinSet;
 
 use crate::disk::founding::hex;
 use crate::inbox::question::{Question, ask_own};
-use crate::limits::{APART_ASK_EVERY, APART_WAIT_MAX};
+use crate::limits::{SPLIT_ASK_EVERY, SPLIT_WAIT_MAX};
 use crate::net::hello::{Fingerprint, Hello};
+use crate::status::split_cluster::{Side, Standing};
+use crate::watch::context::WatchContext;
 use crate::worker::drain::{Departure, DepartureCause};
-use crate::worker::router::Edge;
-
-/// A cluster and those of the listed nodes that are in it.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Side {
-    /// Its name.
-    cluster: String,
-    id: Fingerprint,
-    nodes: BTreeSet<String>,
-}
-
-/// How the node stands to the others of its list.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub enum Standing {
-    /// The listed nodes were not asked yet, or these have not answered and might be in another cluster.
-    #[default]
-    Asking,
-    /// It is in the right cluster; listed nodes may be in others.
-    Right(Vec<Side>),
-    /// It is in the first one, and should be in the second.
-    Apart(Box<(Side, Side)>),
-}
-
-/// What the node knows of it, and tells.
-#[derive(Default)]
-pub struct Apart {
-    standing: Mutex<Standing>,
-    /// How to leave the wrong cluster.
-    remedy: Mutex<String>,
-    /// Nodes of this cluster that answer and have no link with this node, at two looks in a row.
-    aloof: Mutex<BTreeSet<String>>,
-}
-
-impl Apart {
-    /// For a node that has nobody to ask.
-    fn settle(&self) {
-        *self.standing.lock() = Standing::Right(Vec::new());
-    }
-
-    /// Whether the node must serve no clients, because they belong to another cluster.
-    pub fn is_apart(&self) -> bool {
-        matches!(*self.standing.lock(), Standing::Apart(_))
-    }
-
-    /// Names of nodes of this cluster that can be reached and take no link from this node: it is not whom they know under its name.
-    pub fn aloof(&self) -> BTreeSet<String> {
-        self.aloof.lock().clone()
-    }
-
-    /// Why the node is not ready; `None` when this keeps it from nothing.
-    pub fn trouble(&self) -> Option<String> {
-        if *self.standing.lock() == Standing::Asking {
-            return Some(
-                "the other nodes of cluster.bootstrap are asked which cluster they are in".to_owned(),
-            );
-        }
-        self.finding().map(|(message, remedy)| format!("{message}; {remedy}"))
-    }
-
-    /// What is wrong and what helps, when the node is apart.
-    pub fn finding(&self) -> Option<(String, String)> {
-        let standing = self.standing.lock();
-        let Standing::Apart(sides) = &*standing else { return None };
-        let (own, right) = sides.as_ref();
-        let message = format!(
-            "this node is in {own}, and the nodes of its configuration are in {right}: it takes no clients, because nothing goes from \
-             one cluster to the other"
-        );
-        Some((message, self.remedy.lock().clone()))
-    }
-
-    /// Listed nodes that are in another cluster than this one, which is the right one: a sentence for each cluster.
-    pub fn strays(&self) -> Vec<String> {
-        match &*self.standing.lock() {
-            Standing::Right(others) => others
-                .iter()
-                .map(|side| format!("Of the nodes in cluster.bootstrap, some are in {side}."))
-                .collect(),
-            Standing::Asking | Standing::Apart(_) => Vec::new(),
-        }
-    }
-}
-
-impl std::fmt::Display for Side {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let nodes: Vec<&str> = self.nodes.iter().map(String::as_str).collect();
-        let id = hex(&self.id);
-        write!(f, "cluster {} ({}) with {}", self.cluster, id.get(..8).unwrap_or_default(), nodes.join(", "))
-    }
-}
 
 /// What is judged.
 struct Seen<'a> {
@@ -169,7 +80,7 @@ fn judge(seen: &Seen<'_>, patient: bool) -> Standing {
         (right.nodes.len(), Reverse(right.nodes.first())) > (own.nodes.len(), Reverse(own.nodes.first()))
     });
     if let Some(right) = most {
-        return Standing::Apart(Box::new((own, right.clone())));
+        return Standing::WrongCluster(Box::new((own, right.clone())));
     }
     let is_known = |name: &&String| seen.answers.contains_key(*name) || own.nodes.contains(*name);
     let unknown = seen.listed.iter().filter(|name| !is_known(name)).count();
@@ -197,33 +108,34 @@ impl Watch {
     }
 
     /// Asks until the task is dropped.
-    pub async fn run(self, edge: Arc<Edge>) {
-        *edge.apart.remedy.lock() = remedy(&self.data_dir, &self.own.1);
-        if edge.links.is_none() || self.listed.len() < 2 {
-            return edge.apart.settle();
+    pub async fn run(self, context: Arc<WatchContext>) {
+        *context.health.split.remedy.lock() = remedy(&self.data_dir, &self.own.1);
+        if context.links.is_none() || self.listed.len() < 2 {
+            return context.health.split.settle();
         }
-        let mut aloof = BTreeSet::new();
+        let mut unlinked = BTreeSet::new();
         loop {
-            let patient = edge.clock.now() < APART_WAIT_MAX;
-            let looked = self.look(&edge, patient).await;
-            *edge.apart.aloof.lock() = looked.aloof.intersection(&aloof).cloned().collect();
-            aloof = looked.aloof;
-            let before = edge.apart.standing.lock().clone();
+            let patient = context.clock.now() < SPLIT_WAIT_MAX;
+            let looked = self.look(&context, patient).await;
+            *context.health.split.unlinked.lock() =
+                looked.unlinked.intersection(&unlinked).cloned().collect();
+            unlinked = looked.unlinked;
+            let before = context.health.split.standing.lock().clone();
             let standing = after(&before, looked.standing, &looked.heard);
             if before != standing {
-                *edge.apart.standing.lock() = standing.clone();
-                tell(&edge, &standing);
-                if matches!(before, Standing::Apart(_)) {
-                    take_clients_again(&edge).await;
+                *context.health.split.standing.lock() = standing.clone();
+                tell(&context, &standing);
+                if matches!(before, Standing::WrongCluster(_)) {
+                    take_clients_again(&context).await;
                 }
             }
-            let pause = if standing == Standing::Asking { APART_ASK_EVERY / 10 } else { APART_ASK_EVERY };
+            let pause = if standing == Standing::Asking { SPLIT_ASK_EVERY / 10 } else { SPLIT_ASK_EVERY };
             tokio::time::sleep(pause).await;
         }
     }
 
-    async fn look(&self, edge: &Edge, patient: bool) -> Looked {
-        let Some(links) = &edge.links else { return Looked::default() };
+    async fn look(&self, context: &WatchContext, patient: bool) -> Looked {
+        let Some(links) = &context.links else { return Looked::default() };
         let mut here = links.names_connected();
         here.insert(self.name.clone());
         let mut members: BTreeSet<String> = links.places().into_iter().map(|(name, _)| name).collect();
@@ -240,15 +152,15 @@ impl Watch {
         let answers: BTreeMap<String, Hello> =
             answers.filter_map(|(name, answer)| Some((name, answer.ok()?))).collect();
         let connected = links.names_connected();
-        let aloof = answers
+        let unlinked = answers
             .iter()
             .filter(|(name, hello)| hello.cluster_id == self.own.1 && !connected.contains(*name));
-        let aloof = aloof.map(|(name, _)| name.clone()).collect();
+        let unlinked = unlinked.map(|(name, _)| name.clone()).collect();
         let listed: Vec<String> = self.listed.iter().map(|(name, _)| name.clone()).collect();
         let own = (self.own.0.as_str(), self.own.1);
         let seen = Seen { own, listed: &listed, here: &here, members: &members, answers: &answers };
         let heard = here.iter().chain(answers.keys()).cloned().collect();
-        Looked { standing: judge(&seen, patient), aloof, heard }
+        Looked { standing: judge(&seen, patient), unlinked, heard }
     }
 }
 
@@ -257,7 +169,7 @@ impl Watch {
 struct Looked {
     standing: Standing,
     /// Who of the own cluster answers without a link.
-    aloof: BTreeSet<String>,
+    unlinked: BTreeSet<String>,
     /// Who has a link or answers.
     heard: BTreeSet<String>,
 }
@@ -266,34 +178,34 @@ struct Looked {
 /// no cluster right.
 fn after(before: &Standing, looked: Standing, heard: &BTreeSet<String>) -> Standing {
     match before {
-        Standing::Apart(sides) if sides.1.nodes.is_disjoint(heard) => before.clone(),
+        Standing::WrongCluster(sides) if sides.1.nodes.is_disjoint(heard) => before.clone(),
         _ => looked,
     }
 }
 
 /// The node is not apart any more: what its operators want of it counts again.
-async fn take_clients_again(edge: &Edge) {
+async fn take_clients_again(context: &WatchContext) {
     tracing::info!("this node is in the cluster that it is to be in");
-    let status = ask_own(edge, |answer| Question::Status { with_hash: false, answer }).await;
+    let status = ask_own(&context.inbox, |answer| Question::Status { with_hash: false, answer }).await;
     let duty = status
         .and_then(|status| status.duties.iter().find(|duty| duty.node == status.id).map(|duty| duty.duty));
-    edge.duty_changed(duty.unwrap_or_default());
+    context.health.drain.duty_changed(duty.unwrap_or_default());
 }
 
 /// Clients of the wrong cluster are sent away: what they publish reaches nobody whom they mean.
-fn tell(edge: &Edge, standing: &Standing) {
+fn tell(context: &WatchContext, standing: &Standing) {
     match standing {
-        Standing::Apart(_) => {
-            let reason = edge.apart.trouble().unwrap_or_default();
+        Standing::WrongCluster(_) => {
+            let reason = context.health.split.trouble().unwrap_or_default();
             tracing::error!(
                 reason,
                 "this node is apart from the cluster that it is to be in, and takes no clients"
             );
-            let connections = edge.metrics.connections();
-            edge.departure.send_if_modified(|departure| {
+            let connections = context.metrics.connections();
+            context.health.drain.departure.send_if_modified(|departure| {
                 let stays = *departure == Departure::Off;
                 if stays {
-                    *departure = Departure::paced(edge.clock.now(), connections, DepartureCause::Drain);
+                    *departure = Departure::paced(context.clock.now(), connections, DepartureCause::Drain);
                 }
                 stays
             });
@@ -370,7 +282,7 @@ mod tests {
         match &standing {
             Standing::Asking => ("asking", String::new()),
             Standing::Right(others) => ("right", others.iter().map(joined).collect::<Vec<_>>().join("; ")),
-            Standing::Apart(sides) => ("apart", joined(&sides.1)),
+            Standing::WrongCluster(sides) => ("apart", joined(&sides.1)),
         }
     }
 
@@ -406,7 +318,7 @@ mod tests {
     #[test]
     fn node_that_is_apart_stays_so_while_the_other_side_is_away() {
         let side = |nodes| Side { cluster: "plant".to_owned(), id: [1; 16], nodes: names(nodes) };
-        let apart = Standing::Apart(Box::new((side("n2"), side("n1 n3"))));
+        let apart = Standing::WrongCluster(Box::new((side("n2"), side("n1 n3"))));
         let right = Standing::Right(Vec::new());
         assert_eq!(after(&apart, right.clone(), &names("n2")), apart);
         assert_eq!(after(&apart, right.clone(), &names("n2 n3")), right);

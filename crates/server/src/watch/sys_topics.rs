@@ -1,7 +1,7 @@
 //! `$SYS`: figures of this node and of the cluster, published to this node's connections every interval.
 //!
 //! Owns: the task that reads, exchanges and publishes figures. Does not: count them; keep their current values, which
-//! connections read from [`Edge`]; know what they mean, see [`figures`].
+//! connections read from the router; know what they mean, see `status::figures`.
 //! Invariants: nothing of it is replicated, stored or forwarded; a value is in the table of current values before its
 //! change is delivered, so that no subscriber misses both.
 //! Limits: SYSTEM_TOPICS_MAX topics; a connection whose mailbox is full loses changes, which are counted.
@@ -17,21 +17,23 @@ use quorate_node::peer::PeerMessage;
 use crate::inbox::question::{Question, ask_own};
 use crate::limits::{SYS_FIRST_PAUSE, SYS_SILENT_INTERVALS};
 use crate::status::figures::{OwnFigures, members, topics};
-use crate::worker::router::Edge;
+use crate::watch::context::WatchContext;
 
 /// Publishes figures every `interval` until the node stops; never when it is zero. More often in the beginning, while
 /// nodes get to know each other and become ready.
-pub async fn run(edge: Arc<Edge>, interval: Duration) {
+pub async fn run(context: Arc<WatchContext>, interval: Duration) {
     if interval.is_zero() {
         return;
     }
-    let mut stopping = edge.stopping.subscribe();
+    let mut stopping = context.stopping.subscribe();
     let mut own = OwnFigures::default();
     let mut pause = SYS_FIRST_PAUSE.min(interval);
     loop {
         // Without an answer of the worker the last values stay; `/livez` is there to say what is wrong.
-        if let Some(status) = ask_own(&edge, |answer| Question::Status { with_hash: false, answer }).await {
-            publish(&edge, &mut own, &status, interval).await;
+        if let Some(status) =
+            ask_own(&context.inbox, |answer| Question::Status { with_hash: false, answer }).await
+        {
+            publish(&context, &mut own, &status, interval).await;
         }
         tokio::select! {
             () = tokio::time::sleep(pause) => (),
@@ -41,36 +43,36 @@ pub async fn run(edge: Arc<Edge>, interval: Duration) {
     }
 }
 
-async fn publish(edge: &Edge, own: &mut OwnFigures, status: &NodeStatus, interval: Duration) {
-    let now = edge.clock.now();
-    let transient = edge.routing.read().transient_subscriptions();
+async fn publish(context: &WatchContext, own: &mut OwnFigures, status: &NodeStatus, interval: Duration) {
+    let now = context.clock.now();
+    let transient = context.router.routing.read().transient_subscriptions();
     let (told, topics) = {
-        let mut heard = edge.heard.lock();
+        let mut heard = context.diagnostics.peer_figures.lock();
         heard.forget(interval * SYS_SILENT_INTERVALS, now);
-        let mut figures = own.read(&edge.metrics, status, transient, &heard, now);
-        let (p50_us, p99_us) = edge.lookout.publish_latency_us();
+        let mut figures = own.read(&context.metrics, status, transient, &heard, now);
+        let (p50_us, p99_us) = context.diagnostics.history.publish_latency_us();
         figures.set_latency(p50_us, p99_us);
         let topics = topics((status.id, &figures), &heard, &members(status));
         (PeerMessage::Counters { values: figures.to_peer() }, topics)
     };
-    if let Some(links) = &edge.links {
+    if let Some(links) = &context.links {
         for peer in links.connected() {
             if !links.forward(peer, |out| told.encode(out)) {
-                edge.metrics.peer_messages_lost.add(1);
+                context.metrics.peer_messages_lost.add(1);
             }
         }
     }
-    let changed = edge.system.write().replace(topics);
+    let changed = context.router.system.write().replace(topics);
     for message in changed {
-        deliver(edge, &message);
+        deliver(context, &message);
         // Many may have subscribed: others are to have their turn.
         tokio::task::yield_now().await;
     }
 }
 
 /// To the connections of this node only: every node publishes for itself.
-fn deliver(edge: &Edge, message: &Arc<DirectMessage>) {
+fn deliver(context: &WatchContext, message: &Arc<DirectMessage>) {
     let mut deliveries = Vec::new();
-    edge.routing.read().own_deliveries(message, &mut deliveries);
-    let _gives_way_to_nobody = edge.deliver_direct(&mut deliveries);
+    context.router.routing.read().own_deliveries(message, &mut deliveries);
+    let _gives_way_to_nobody = context.router.deliver_direct(&mut deliveries);
 }

@@ -4,12 +4,18 @@
 //! Invariants: from the first moment of a departure until it is called off no new connection is taken; every connection
 //! goes within its span. Limits: `DEPARTURES_PER_S`, `DEPARTURE_MAX`. See: docs/operations/drain.md.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_codec::ReasonCode;
+use parking_lot::RwLock;
+use quorate_codec::{ReasonCode, Text};
 use quorate_state::ConnId;
+use quorate_state::command::{AdvertisedListener, Duty};
+use tokio::sync::watch;
 
-use crate::limits::{DEPARTURE_MAX, DEPARTURES_PER_S};
+use crate::limits::{DEPARTURE_MAX, DEPARTURES_PER_S, REFERENCES_MAX};
+use crate::process::clock::Clock;
+use crate::status::metrics::Metrics;
 
 /// Whether client connections may stay.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -79,6 +85,60 @@ impl Departure {
         match *self {
             Departure::Off => None,
             Departure::On { from, over, .. } => Some(from + over),
+        }
+    }
+}
+
+/// Tells client connections when to leave and where to go.
+pub struct Drain {
+    /// Whether client connections may stay.
+    pub departure: watch::Sender<Departure>,
+    /// Listeners of the other nodes in service.
+    pub elsewhere: RwLock<Vec<AdvertisedListener>>,
+    clock: Clock,
+    metrics: Arc<Metrics>,
+}
+
+impl Drain {
+    /// For a node in service.
+    pub fn new(clock: Clock, metrics: Arc<Metrics>) -> Drain {
+        Drain { departure: watch::Sender::default(), elsewhere: RwLock::default(), clock, metrics }
+    }
+
+    /// Where the clients of a listener can go instead, as a Server Reference (MQTT 5, 4.11): the listeners of the same name on
+    /// other nodes. Each connection gets another one first, so that not all go to one node.
+    pub fn server_reference(&self, listener: &str, conn: ConnId) -> Option<Text> {
+        let elsewhere = self.elsewhere.read();
+        let fit = elsewhere.iter().filter(|other| other.name.as_str() == listener);
+        let mut addresses: Vec<&str> = fit.map(|other| other.address.as_str()).take(REFERENCES_MAX).collect();
+        let turn = conn.0.checked_rem(u64::try_from(addresses.len()).unwrap_or(0))?;
+        addresses.rotate_left(usize::try_from(turn).unwrap_or(0));
+        Text::parse(&addresses.join(" ")).ok()
+    }
+
+    /// An operator wants this of the node. A process that ends goes on with that.
+    pub fn duty_changed(&self, duty: Duty) {
+        let connections = self.metrics.connections();
+        self.metrics.set_draining(matches!(duty, Duty::Drain { .. }));
+        self.departure.send_if_modified(|departure| {
+            if departure.is_stop() {
+                return false;
+            }
+            *departure = match duty {
+                Duty::Full | Duty::Follow => Departure::Off,
+                Duty::Drain { grace_s } => {
+                    let from = self.clock.now() + Duration::from_secs(u64::from(grace_s));
+                    Departure::paced(from, connections, DepartureCause::Drain)
+                }
+            };
+            true
+        });
+        match duty {
+            Duty::Full => tracing::info!("in service"),
+            Duty::Follow => tracing::info!("an operator wants this node to lead nothing"),
+            Duty::Drain { grace_s } => {
+                tracing::info!(connections, grace_s, "an operator takes this node out of service");
+            }
         }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Owns: the [`Node`]. Does not: touch sockets or files; other threads and tasks do, over bounded queues.
 //! Invariants: actions are carried out in their order, except that events for client connections leave last in a
-//! turn, together, and that what the keeper cannot take yet leaves later; a route is in force here before anything says so to a peer or a client.
+//! turn, together, and that what the checkpoint writer cannot take yet leaves later; a route is in force here before anything says so to a peer or a client.
 //! Limits: the inbox bounds what comes; `log_queue` bounds what goes: the worker waits for a while, then the node takes less in.
 //! See: docs/decisions/0006-threads-and-runtime.md.
 
@@ -21,26 +21,66 @@ use quorate_node::{Action, Event};
 use quorate_state::command::{Duty, RouteTarget};
 use quorate_state::{ConnId, LogIndex};
 
-use crate::disk::checkpoint_writer::KeeperJob;
+use crate::disk::backup::views::BackupViews;
+use crate::disk::checkpoint_writer::CheckpointJob;
 use crate::disk::log_queue::LogQueue;
 use crate::disk::log_writer::LogJob;
-use crate::inbox::Batch;
+use crate::inbox::heartbeat::Heartbeat;
+use crate::inbox::joins::Joins;
+use crate::inbox::operations::Operations;
 use crate::inbox::question::{LIVE_BLOCK_ENTRIES, Question};
+use crate::inbox::{Batch, Inbox};
 use crate::limits::STOP_TRANSFER_TIMEOUT;
-use crate::net::peer::{PeerPlace, Urgency};
+use crate::net::peer::{Links, PeerPlace, Urgency};
+use crate::process::clock::Clock;
+use crate::status::diagnostics::Diagnostics;
 use crate::status::events::NodeEvent;
-use crate::worker::router::Edge;
+use crate::status::metrics::Metrics;
+use crate::worker::client_settings::ClientSettings;
+use crate::worker::drain::Drain;
+use crate::worker::lease::Lease;
+use crate::worker::router::Router;
+
+/// The parts that the worker carries the node's actions out on.
+pub struct WorkerContext {
+    /// Monotonic time.
+    pub clock: Clock,
+    /// Inbox of the worker.
+    pub inbox: Arc<Inbox<Question>>,
+    /// Links to peers; `None` on a single node.
+    pub links: Option<Arc<Links>>,
+    /// Counters.
+    pub metrics: Arc<Metrics>,
+    /// The worker's sign of life.
+    pub heartbeat: Arc<Heartbeat>,
+    /// Routes and mailboxes.
+    pub router: Arc<Router>,
+    /// The node's lease.
+    pub lease: Arc<Lease>,
+    /// Whether client connections may stay.
+    pub drain: Arc<Drain>,
+    /// Settings for new client connections.
+    pub client_settings: Arc<ClientSettings>,
+    /// This node's parts of a running backup.
+    pub backup_views: Arc<BackupViews>,
+    /// Join requests that wait for control's decision.
+    pub joins: Arc<Joins>,
+    /// Operator requests that wait for the cluster's decision.
+    pub operations: Arc<Operations>,
+    /// Records kept for operators.
+    pub diagnostics: Arc<Diagnostics>,
+}
 
 /// The worker.
 pub struct Worker {
     node: Node,
-    edge: Arc<Edge>,
+    context: WorkerContext,
     log: LogQueue,
     /// Whether the node was last told that the log takes nothing more.
     log_full: bool,
-    keeper: SyncSender<KeeperJob>,
-    /// What the keeper cannot take yet, in its order. At most what `KEEPER_JOBS_MAX` names for each group.
-    kept: VecDeque<KeeperJob>,
+    checkpoint_writer: SyncSender<CheckpointJob>,
+    /// What the checkpoint writer cannot take yet, in its order. At most what `CHECKPOINT_JOBS_MAX` names for each group.
+    checkpoint_jobs: VecDeque<CheckpointJob>,
     next_tick: Instant,
     routes: Vec<(TopicFilter, RouteTarget, bool)>,
     events: Vec<(ConnId, ClientEvent)>,
@@ -53,16 +93,21 @@ pub struct Worker {
 
 impl Worker {
     /// A worker for this node.
-    pub fn new(node: Node, edge: Arc<Edge>, log: SyncSender<LogJob>, keeper: SyncSender<KeeperJob>) -> Self {
-        let beat = &edge.worker_beat;
+    pub fn new(
+        node: Node,
+        context: WorkerContext,
+        log: SyncSender<LogJob>,
+        checkpoint_writer: SyncSender<CheckpointJob>,
+    ) -> Self {
+        let beat = &context.heartbeat;
         let log = LogQueue::new(log, beat.clone());
         Worker {
             node,
-            edge,
+            context,
             log,
             log_full: false,
-            keeper,
-            kept: VecDeque::new(),
+            checkpoint_writer,
+            checkpoint_jobs: VecDeque::new(),
             next_tick: Instant::now(),
             routes: Vec::new(),
             events: Vec::new(),
@@ -79,10 +124,10 @@ impl Worker {
             // What has come meanwhile has its turn too, and nobody sleeps while there is work.
             let awake = std::mem::take(&mut self.unturned) || self.node.has_work();
             let wait_until = if awake { Instant::now() } else { self.next_tick };
-            self.edge.inbox.take(&mut batch, !self.node.congested(), wait_until);
+            self.context.inbox.take(&mut batch, !self.node.congested(), wait_until);
             let began = Instant::now();
-            let now = self.edge.clock.now();
-            self.edge.worker_beat.beat();
+            let now = self.context.clock.now();
+            self.context.heartbeat.beat();
             self.step_all(&mut batch, began, now);
             self.node.turn(now);
             self.act();
@@ -92,8 +137,8 @@ impl Worker {
                 }
                 self.act();
             }
-            self.edge.metrics.worker_turns.add(1);
-            self.edge.metrics.worker_turn_time.observe(began.elapsed());
+            self.context.metrics.worker_turns.add(1);
+            self.context.metrics.worker_turn_time.observe(began.elapsed());
             if batch.stop && self.stopping_since.is_none() {
                 self.stopping_since = Some(began);
                 self.node.step(Event::Leave, now);
@@ -101,7 +146,7 @@ impl Worker {
                 self.act();
             }
             self.log.offer();
-            self.offer_kept();
+            self.offer_checkpoint_jobs();
             let full = self.log.is_full();
             if full != self.log_full {
                 self.log_full = full;
@@ -109,9 +154,9 @@ impl Worker {
                 self.unturned = true;
             }
             if self.may_end() {
-                // What is left for the keeper is lost as by a crash: the next start does it again.
+                // What is left for the checkpoint writer is lost as by a crash: the next start does it again.
                 self.log.flush();
-                self.edge.inbox.close();
+                self.context.inbox.close();
                 return;
             }
         }
@@ -130,10 +175,10 @@ impl Worker {
         for (conn, request) in batch.clients.drain(..) {
             match &request {
                 ClientRequest::Publish { .. } | ClientRequest::PublishOnce { .. } => {
-                    self.edge.metrics.publishes_durable.add(1)
+                    self.context.metrics.publishes_durable.add(1)
                 }
                 ClientRequest::Acknowledged { packet_ids } => {
-                    self.edge.metrics.acknowledgements.add_len(packet_ids.len());
+                    self.context.metrics.acknowledgements.add_len(packet_ids.len());
                 }
                 ClientRequest::Connect(_)
                 | ClientRequest::Subscribe { .. }
@@ -163,33 +208,33 @@ impl Worker {
             if !std::mem::take(&mut self.unturned) {
                 break;
             }
-            self.node.turn(self.edge.clock.now());
+            self.node.turn(self.context.clock.now());
         }
         self.apply_routes();
-        self.edge.mailboxes.deliver_events(&mut self.events);
-        if let Some(links) = &self.edge.links {
+        self.context.router.mailboxes.deliver_events(&mut self.events);
+        if let Some(links) = &self.context.links {
             links.flush();
         }
     }
 
-    /// Hands a job to the keeper, as soon as it takes it.
-    fn keep(&mut self, job: KeeperJob) {
-        self.kept.push_back(job);
-        self.offer_kept();
+    /// Hands a job to the checkpoint writer, as soon as it takes it.
+    fn queue_checkpoint_job(&mut self, job: CheckpointJob) {
+        self.checkpoint_jobs.push_back(job);
+        self.offer_checkpoint_jobs();
     }
 
-    /// Hands over what the keeper takes. A job that comes after what was given to the log waits until that is on its way, and the jobs
+    /// Hands over what the checkpoint writer takes. A job that comes after what was given to the log waits until that is on its way, and the jobs
     /// behind it wait with it. The thread ends only after the worker, or takes the process with it.
-    fn offer_kept(&mut self) {
-        while let Some(job) = self.kept.pop_front() {
+    fn offer_checkpoint_jobs(&mut self) {
+        while let Some(job) = self.checkpoint_jobs.pop_front() {
             if job.comes_after_log() && !self.log.is_empty() {
-                self.kept.push_front(job);
+                self.checkpoint_jobs.push_front(job);
                 return;
             }
-            match self.keeper.try_send(job) {
+            match self.checkpoint_writer.try_send(job) {
                 Ok(()) => (),
                 Err(TrySendError::Full(job)) => {
-                    self.kept.push_front(job);
+                    self.checkpoint_jobs.push_front(job);
                     return;
                 }
                 Err(TrySendError::Disconnected(_)) => {
@@ -206,9 +251,9 @@ impl Worker {
                 self.apply_routes();
                 let urgency = if message.is_urgent() { Urgency::Urgent } else { Urgency::Plain };
                 let encode = |out: &mut _| message.encode(out);
-                let sent = self.edge.links.as_ref().is_some_and(|links| links.send(to, urgency, encode));
+                let sent = self.context.links.as_ref().is_some_and(|links| links.send(to, urgency, encode));
                 if !sent {
-                    self.edge.metrics.peer_messages_lost.add(1);
+                    self.context.metrics.peer_messages_lost.add(1);
                 }
             }
             Action::Persist { ticket, records, sync } => {
@@ -217,74 +262,77 @@ impl Worker {
             Action::Client(conn, event) => self.events.push((conn, event)),
             Action::RouteWill { group, will, message } => {
                 self.apply_routes();
-                let targets = self.edge.targets(&message);
-                let now = self.edge.clock.now();
+                let targets = self.context.router.targets(&message);
+                let now = self.context.clock.now();
                 self.node.step(Event::WillRouted { group, will, targets }, now);
                 self.unturned = true;
             }
             Action::FollowHandOvers(number) => {
-                if !self.edge.follow_hand_overs(number) {
-                    self.node.step(Event::HandOversArrived(number), self.edge.clock.now());
+                if !self.context.router.follow_hand_overs(number) {
+                    self.node.step(Event::HandOversArrived(number), self.context.clock.now());
                     self.unturned = true;
                 }
             }
             Action::HandOver(message) => {
                 self.apply_routes();
-                self.edge.hand_over(&message);
+                self.context.router.hand_over(&message);
             }
             Action::Route { filter, target, added } => self.routes.push((filter, target, added)),
             Action::RoutesReplaced(routes) => {
                 self.routes.clear();
-                self.edge.routing.write().replace_routes(routes);
+                self.context.router.routing.write().replace_routes(routes);
             }
             Action::LeaseUntil(until) => {
-                let now = self.edge.clock.now();
-                let mut lease = self.edge.lease.write();
+                let now = self.context.clock.now();
+                let mut lease = self.context.lease.state.write();
                 let had = !lease.until.is_zero();
                 if had && (until.is_zero() || lease.until < now) {
-                    self.edge.metrics.lease_lapses.add(1);
+                    self.context.metrics.lease_lapses.add(1);
                 }
                 (lease.until, lease.incarnation) = (until, self.node.incarnation());
             }
-            Action::LeaseRequested(number) => self.edge.lease.write().requests.sent = number,
+            Action::LeaseRequested(number) => self.context.lease.state.write().requests.sent = number,
             Action::LeaseGranted(number) => {
-                self.edge.lease.write().requests.granted = number;
-                let mut waiters = self.edge.lease_waiters.lock();
+                self.context.lease.state.write().requests.granted = number;
+                let mut waiters = self.context.lease.waiters.lock();
                 self.events.extend(waiters.granted(number).map(|conn| (conn, ClientEvent::LeaseGranted)));
             }
             Action::Peers(peers) => self.set_peers(peers),
             Action::Checkpoint { group, index, term, conf_state, changes, keep_for } => {
                 if let Some(backup) = keep_for {
-                    self.edge.cuts.expect(backup);
+                    self.context.backup_views.expect(backup);
                 }
-                let checkpoint = KeeperJob::Checkpoint { group, index, term, conf_state, changes, keep_for };
-                self.keep(checkpoint);
+                let checkpoint =
+                    CheckpointJob::Checkpoint { group, index, term, conf_state, changes, keep_for };
+                self.queue_checkpoint_job(checkpoint);
             }
             Action::SendSnapshot { to, group, message } => {
-                self.keep(KeeperJob::SendSnapshot { to, group, message });
+                self.queue_checkpoint_job(CheckpointJob::SendSnapshot { to, group, message });
             }
             Action::InstallSnapshot { group, index, term } => {
-                self.keep(KeeperJob::InstallSnapshot { group, index, term });
+                self.queue_checkpoint_job(CheckpointJob::InstallSnapshot { group, index, term });
             }
-            Action::NewIncarnation => self.keep(KeeperJob::NewIncarnation),
-            Action::Joined { disk, decision, peers } => self.edge.joins.decided(disk, (decision, peers)),
-            Action::RemoveGroup(group) => self.keep(KeeperJob::RemoveGroup(group)),
+            Action::NewIncarnation => self.queue_checkpoint_job(CheckpointJob::NewIncarnation),
+            Action::Joined { disk, decision, peers } => self.context.joins.decided(disk, (decision, peers)),
+            Action::RemoveGroup(group) => self.queue_checkpoint_job(CheckpointJob::RemoveGroup(group)),
             Action::Gone(gone) => {
-                if let Some(links) = &self.edge.links {
+                if let Some(links) = &self.context.links {
                     links.set_gone(gone);
                 }
             }
             Action::Removed => crate::process::exit::stop_removed(),
-            Action::Elsewhere(elsewhere) => *self.edge.elsewhere.write() = elsewhere,
-            Action::Level(level) => self.edge.level.store(level, Ordering::Relaxed),
-            Action::Limits(limits) => self.edge.limit_sessions(limits),
+            Action::Elsewhere(elsewhere) => *self.context.drain.elsewhere.write() = elsewhere,
+            Action::Level(level) => self.context.router.level.store(level, Ordering::Relaxed),
+            Action::Limits(limits) => self.context.client_settings.limit_sessions(limits),
             Action::Duty(duty) => {
-                self.edge.duty_changed(duty);
+                self.context.drain.duty_changed(duty);
                 let before = std::mem::replace(&mut self.duty, duty);
-                NodeEvent::of_duty(before, duty).iter().for_each(|event| self.edge.events.note(event));
+                NodeEvent::of_duty(before, duty)
+                    .iter()
+                    .for_each(|event| self.context.diagnostics.events.note(event));
             }
-            Action::Operated { number, outcome } => self.edge.operations.decided(number, outcome),
-            Action::Dropped(reason, count) => self.edge.metrics.dropped(reason, count),
+            Action::Operated { number, outcome } => self.context.operations.decided(number, outcome),
+            Action::Dropped(reason, count) => self.context.metrics.dropped(reason, count),
             Action::Stop(reason) => {
                 crate::process::exit::stop_now(crate::process::exit::ExitCode::Unavailable, &reason)
             }
@@ -293,19 +341,19 @@ impl Worker {
             }
             Action::Note(note) => {
                 log_note(&note);
-                if let (Note::NodeUp(node, incarnation), Some(links)) = (&note, &self.edge.links) {
+                if let (Note::NodeUp(node, incarnation), Some(links)) = (&note, &self.context.links) {
                     links.declare_live(*node, *incarnation);
                 }
-                if let (Note::NodeDown(node, incarnation), Some(links)) = (&note, &self.edge.links) {
+                if let (Note::NodeDown(node, incarnation), Some(links)) = (&note, &self.context.links) {
                     links.declare_dead(*node, *incarnation);
-                    let marked = self.edge.routing.write().node_gone(*node);
-                    self.edge.marks_answered(marked);
+                    let marked = self.context.router.routing.write().node_gone(*node);
+                    self.context.router.marks_answered(marked);
                 }
                 if let Note::Leading { handed_over: false, .. } = note {
-                    self.edge.metrics.elections.add(1);
+                    self.context.metrics.elections.add(1);
                 }
                 if let Some(event) = event_of(note) {
-                    self.edge.events.note(&event);
+                    self.context.diagnostics.events.note(&event);
                 }
             }
         }
@@ -315,14 +363,14 @@ impl Worker {
         if self.routes.is_empty() {
             return;
         }
-        let mut routing = self.edge.routing.write();
+        let mut routing = self.context.router.routing.write();
         for (filter, target, added) in self.routes.drain(..) {
             routing.route_changed(&filter, target, added);
         }
     }
 
     fn set_peers(&self, peers: Vec<PeerAddress>) {
-        let Some(links) = &self.edge.links else { return };
+        let Some(links) = &self.context.links else { return };
         let places =
             peers.into_iter().map(|peer| PeerPlace { id: peer.node, name: peer.name, address: peer.address });
         links.set_peers(places.collect());
@@ -362,7 +410,7 @@ impl Worker {
     /// Stopping, and nothing is led that another node could lead, or it took too long.
     fn may_end(&self) -> bool {
         let Some(since) = self.stopping_since else { return false };
-        let alone = self.edge.links.is_none();
+        let alone = self.context.links.is_none();
         alone || since.elapsed() >= STOP_TRANSFER_TIMEOUT || !self.node.leads_for_others()
     }
 }

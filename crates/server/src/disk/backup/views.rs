@@ -19,7 +19,7 @@ use quorate_storage::{CheckpointView, LogReader};
 use tokio::sync::{Notify, mpsc};
 
 use crate::disk::backup::part::put_all;
-use crate::disk::checkpoint_writer::LOAD_CHUNK_BYTES;
+use crate::disk::checkpoints::LOAD_CHUNK_BYTES;
 use crate::disk::snapshots::ChunkOutput;
 use crate::limits::{CUT_CLAIM_WAIT, CUT_IDLE_MAX, CUT_PART_WAIT, FRAME_BYTES_MAX, PEER_KEEP_ALIVE};
 use crate::net::frame::{Frame, FrameKind};
@@ -61,7 +61,7 @@ pub type Part = Box<dyn CheckpointView>;
 
 /// The parts that this node keeps.
 #[derive(Default)]
-pub struct Cuts {
+pub struct BackupViews {
     kept: Mutex<Option<Kept>>,
     changed: Notify,
 }
@@ -79,7 +79,7 @@ impl Kept {
     }
 }
 
-impl Cuts {
+impl BackupViews {
     /// The worker has applied a cut that this node is to keep: from now on nothing is removed.
     pub fn expect(&self, backup: BackupId) {
         let mut kept = self.kept.lock();
@@ -111,19 +111,19 @@ impl Cuts {
             Some(kept) => kept.claimed = true,
             None => *kept = Some(Kept::new(backup, true)),
         }
-        Claim { cuts: self.clone(), backup }
+        Claim { views: self.clone(), backup }
     }
 }
 
 /// The right to read the parts of a backup.
 pub struct Claim {
-    cuts: Arc<Cuts>,
+    views: Arc<BackupViews>,
     backup: BackupId,
 }
 
 impl Drop for Claim {
     fn drop(&mut self) {
-        self.cuts.kept.lock().take_if(|kept| kept.backup == self.backup);
+        self.views.kept.lock().take_if(|kept| kept.backup == self.backup);
     }
 }
 
@@ -135,8 +135,8 @@ impl Claim {
     pub async fn part(&self, group: GroupId) -> Result<Part, CutError> {
         let look = async {
             loop {
-                let changed = self.cuts.changed.notified();
-                match self.cuts.kept.lock().as_mut().filter(|kept| kept.backup == self.backup) {
+                let changed = self.views.changed.notified();
+                match self.views.kept.lock().as_mut().filter(|kept| kept.backup == self.backup) {
                     None => return Err(CutError::GivenUp),
                     Some(kept) => {
                         if let Some(part) = kept.parts.remove(&group) {
@@ -221,7 +221,7 @@ pub enum RemoteCutError {
 /// # Errors
 /// When the connection fails otherwise, or a part cannot be read.
 pub async fn serve_peer(
-    cuts: &Arc<Cuts>,
+    views: &Arc<BackupViews>,
     parts: &PartReader,
     connection: &mut PeerConnection,
 ) -> Result<(), RemoteCutError> {
@@ -238,7 +238,7 @@ pub async fn serve_peer(
         let (backup, group) = decode_request(&frame)?;
         let claim = match &claim {
             Some(claim) if claim.backup == backup => claim,
-            _ => claim.insert(cuts.claim(backup)),
+            _ => claim.insert(views.claim(backup)),
         };
         let mut part = std::pin::pin!(claim.part(group));
         let part = loop {
@@ -339,31 +339,31 @@ mod tests {
 
     #[tokio::test]
     async fn parts_are_kept_from_the_cut_until_the_claim_is_dropped() {
-        let cuts: Arc<Cuts> = Arc::default();
-        assert!(!cuts.are_kept());
-        cuts.expect(BackupId(7));
-        assert!(cuts.are_kept(), "before the view is there");
-        let claim = cuts.claim(BackupId(7));
+        let views: Arc<BackupViews> = Arc::default();
+        assert!(!views.are_kept());
+        views.expect(BackupId(7));
+        assert!(views.are_kept(), "before the view is there");
+        let claim = views.claim(BackupId(7));
         let waiting = claim.part(GroupId(3));
-        let keeping = async { cuts.keep(BackupId(7), GroupId(3), view(9)) };
+        let keeping = async { views.keep(BackupId(7), GroupId(3), view(9)) };
         let (part, ()) = tokio::join!(waiting, keeping);
         assert_eq!(part.unwrap().mark().index, 9);
-        assert!(cuts.are_kept(), "while it is being read");
+        assert!(views.are_kept(), "while it is being read");
         drop(claim);
-        assert!(!cuts.are_kept());
+        assert!(!views.are_kept());
     }
 
     #[tokio::test]
     async fn claim_may_come_before_the_cut_and_ends_with_another_backup() {
-        let cuts: Arc<Cuts> = Arc::default();
-        let claim = cuts.claim(BackupId(7));
-        cuts.expect(BackupId(7));
-        cuts.keep(BackupId(7), GroupId(1), view(5));
+        let views: Arc<BackupViews> = Arc::default();
+        let claim = views.claim(BackupId(7));
+        views.expect(BackupId(7));
+        views.keep(BackupId(7), GroupId(1), view(5));
         assert_eq!(claim.part(GroupId(1)).await.unwrap().mark().index, 5);
-        cuts.expect(BackupId(8));
-        cuts.keep(BackupId(7), GroupId(2), view(5));
+        views.expect(BackupId(8));
+        views.keep(BackupId(7), GroupId(2), view(5));
         assert!(matches!(claim.part(GroupId(2)).await, Err(CutError::GivenUp)));
         drop(claim);
-        assert!(cuts.are_kept(), "the other backup's parts stay");
+        assert!(views.are_kept(), "the other backup's parts stay");
     }
 }

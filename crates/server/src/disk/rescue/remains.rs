@@ -21,12 +21,12 @@ use quorate_storage::{
     AppliedMark, CheckpointStore, Corruption, Disk, Identity, IdentityError, Log, LogOptions, LogReader,
     OpenError, Recovery,
 };
+use serde::Serialize;
 
-use crate::disk::checkpoint_writer::load;
+use crate::disk::checkpoints::load;
 use crate::disk::damaged::Damaged;
 use crate::disk::data_dir::{BODIES, CHECKPOINTS, COPIES, LOG};
 use crate::disk::founding::Founding;
-use crate::disk::rescue::FolderReport;
 use crate::process::exit::{ExitCode, chain};
 
 /// Entries read at once, in bytes.
@@ -378,4 +378,15 @@ fn end_at(disk: &ViewDisk, (segment, offset): (u32, u64), corruption: &Corruptio
         }
     }
     Ok(())
+}
+
+/// A data folder that was read.
+#[derive(Serialize, Debug)]
+pub struct FolderReport {
+    /// Where it is.
+    pub folder: PathBuf,
+    /// Name of its node.
+    pub node: String,
+    /// What is damaged in it.
+    pub damage: Vec<String>,
 }

@@ -22,13 +22,7 @@ enum Seen {
 
 struct Recorder(mpsc::Sender<Seen>);
 
-impl LinkReceiver for Recorder {
-    async fn up(&self, peer: NodeId) {
-        self.0.send(Seen::Up(peer)).await.unwrap();
-    }
-    async fn down(&self, peer: NodeId) {
-        let _gone_at_the_end = self.0.send(Seen::Down(peer)).await;
-    }
+impl Recorder {
     async fn frames(&self, peer: NodeId, link: LinkKind, frames: Vec<Frame>) -> bool {
         for frame in frames {
             if &frame.payload[2..] == b"nonsense" {
@@ -38,21 +32,61 @@ impl LinkReceiver for Recorder {
         }
         true
     }
-    async fn snapshot(&self, peer: NodeId, mut connection: PeerConnection) {
-        let frame = connection.read(1000).await.unwrap();
-        self.0.send(Seen::Message(peer, LinkKind::Snapshot, frame.payload.to_vec())).await.unwrap();
-        connection.write(FrameKind::SnapshotStaged, b"").await.unwrap();
-        connection.close().await;
-    }
-    async fn backup(&self, _peer: NodeId, connection: PeerConnection) {
-        connection.close().await;
+}
+
+impl LinkReceiver for Recorder {
+    fn read<'a>(
+        &'a self,
+        peer: NodeId,
+        link: LinkKind,
+        mut incoming: Incoming<'a>,
+    ) -> BoxFuture<'a, PeerError> {
+        Box::pin(async move {
+            loop {
+                let frames = match incoming.frames().await {
+                    Ok(frames) => frames,
+                    Err(error) => return error,
+                };
+                if !self.frames(peer, link, frames).await {
+                    return PeerError::Refused("it sent a message that makes no sense");
+                }
+            }
+        })
     }
 
-    async fn repair(&self, _: NodeId, connection: PeerConnection) {
-        connection.close().await;
+    fn up(&self, peer: NodeId) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.0.send(Seen::Up(peer)).await.unwrap();
+        })
+    }
+    fn down(&self, peer: NodeId) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let _gone_at_the_end = self.0.send(Seen::Down(peer)).await;
+        })
+    }
+    fn snapshot(&self, peer: NodeId, mut connection: PeerConnection) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let frame = connection.read(1000).await.unwrap();
+            self.0.send(Seen::Message(peer, LinkKind::Snapshot, frame.payload.to_vec())).await.unwrap();
+            connection.write(FrameKind::SnapshotStaged, b"").await.unwrap();
+            connection.close().await;
+        })
+    }
+    fn backup(&self, _peer: NodeId, connection: PeerConnection) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            connection.close().await;
+        })
     }
 
-    async fn join(&self, _: Hello, _: PeerConnection) {}
+    fn repair(&self, _: NodeId, connection: PeerConnection) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            connection.close().await;
+        })
+    }
+
+    fn join(&self, _: Hello, _: PeerConnection) -> BoxFuture<'_, ()> {
+        Box::pin(async move {})
+    }
 
     fn gone(&self) {
         let _nobody_listens_at_the_end = self.0.try_send(Seen::Gone);
@@ -74,7 +108,7 @@ struct TestNode {
     name: String,
     address: String,
     local: Arc<Local>,
-    links: Arc<Links<Recorder>>,
+    links: Arc<Links>,
     seen: mpsc::Receiver<Seen>,
 }
 
@@ -270,7 +304,7 @@ async fn what_a_dead_incarnation_has_to_hand_over_is_given_up() {
     assert_eq!(b.next().await, Seen::Message(a.id, LinkKind::Raft, b"raft goes on".to_vec()));
     let stale = a.local.hello(LinkKind::Routing);
     assert!(matches!(b.links.link_partner(&stale), Err(PeerError::Refused(_))));
-    a.links.begin_anew(|| a.local.update(|hello| hello.incarnation = Incarnation(2)));
+    a.links.restart(|| a.local.update(|hello| hello.incarnation = Incarnation(2)));
     // What was about to be written on the connection that ends is lost with it.
     let anew = Seen::Message(a.id, LinkKind::Routing, b"anew".to_vec());
     for tries in 0.. {

@@ -10,14 +10,15 @@ mod restored;
 mod split_cluster;
 mod traces;
 
-use std::net::TcpListener as StdListener;
+use std::net::{SocketAddr, TcpListener as StdListener};
 use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
 use std::time::Instant;
 
-use quorate_config::{BootstrapNode, ListenerSettings, PeerSettings};
+use quorate_config::{BootstrapNode, ListenerKind, ListenerSettings, PeerSettings};
 use tokio::runtime::Runtime;
 
 use super::*;
+use crate::disk::data_dir::BootError;
 use crate::status::metrics::catalog;
 use crate::testing::{Authority, TestClient, TestFolder, http_get};
 
@@ -257,7 +258,7 @@ fn transient_clients_exchange_messages_without_the_log() {
     for number in 0..100 {
         assert_eq!(subscriber.message(), number.to_string());
     }
-    assert_eq!(node.daemon.as_ref().unwrap().edge().metrics.publishes_durable.value(), 0);
+    assert_eq!(node.daemon.as_ref().unwrap().metrics().publishes_durable.value(), 0);
     node.stop();
 }
 

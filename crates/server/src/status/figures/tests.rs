@@ -78,7 +78,7 @@ fn status() -> NodeStatus {
 }
 
 /// Figures of node 1 with these connections, after so long.
-fn read(own: &mut OwnFigures, connections: u64, heard: &Heard, now: Duration) -> Figures {
+fn read(own: &mut OwnFigures, connections: u64, heard: &PeerFigures, now: Duration) -> Figures {
     let metrics = Metrics::default();
     metrics.connections_accepted.add(connections);
     own.read(&metrics, &status(), 2, heard, now)
@@ -88,7 +88,7 @@ fn told(pairs: &[(&str, u64)]) -> Figures {
     Figures::of_peer(pairs.iter().map(|(name, value)| ((*name).to_owned(), *value)).collect())
 }
 
-fn tree(own: &Figures, heard: &Heard) -> BTreeMap<String, String> {
+fn tree(own: &Figures, heard: &PeerFigures) -> BTreeMap<String, String> {
     let all = topics((NodeId(1), own), heard, &members(&status()));
     let count = all.len();
     let tree: BTreeMap<String, String> = all.into_iter().collect();
@@ -98,8 +98,8 @@ fn tree(own: &Figures, heard: &Heard) -> BTreeMap<String, String> {
 
 #[test]
 fn node_counts_the_partitions_that_it_leads() {
-    let figures = read(&mut OwnFigures::default(), 6, &Heard::default(), SECOND);
-    let tree = tree(&figures, &Heard::default());
+    let figures = read(&mut OwnFigures::default(), 6, &PeerFigures::default(), SECOND);
+    let tree = tree(&figures, &PeerFigures::default());
     for root in ["$SYS/broker", "$SYS/nodes/n1"] {
         for (name, payload) in [
             ("clients/connected", "6"),
@@ -133,7 +133,7 @@ fn node_counts_the_partitions_that_it_leads() {
 
 #[test]
 fn cluster_sums_its_nodes_and_every_node_shows_each() {
-    let mut heard = Heard::default();
+    let mut heard = PeerFigures::default();
     let other = told(&[
         ("clients/connected", 3),
         ("uptime", 900),
@@ -165,7 +165,7 @@ fn two_nodes_show_the_same_of_the_cluster() {
     let first = told(&[("clients/connected", 6), (CLUSTER_MAXIMUM, 40), ("publish/bytes/sent", 1)]);
     let second = told(&[("clients/connected", 3), (CLUSTER_MAXIMUM, 50), ("publish/bytes/sent", 2)]);
     let of_cluster = |own: &Figures, id, other: &Figures, other_id| {
-        let mut heard = Heard::default();
+        let mut heard = PeerFigures::default();
         heard.note(NodeId(other_id), other.clone(), SECOND);
         let mut all = topics((NodeId(id), own), &heard, &members(&status()));
         all.retain(|(topic, _)| topic.starts_with("$SYS/broker/"));
@@ -178,7 +178,7 @@ fn two_nodes_show_the_same_of_the_cluster() {
 
 #[test]
 fn silent_node_counts_no_more_and_is_not_ready() {
-    let mut heard = Heard::default();
+    let mut heard = PeerFigures::default();
     heard.note(NodeId(2), told(&[("clients/connected", 3), ("ready", 1)]), SECOND);
     let mut own = OwnFigures::default();
     let figures = read(&mut own, 6, &heard, SECOND);
@@ -200,7 +200,7 @@ fn silent_node_counts_no_more_and_is_not_ready() {
 fn names_that_nobody_knows_are_ignored_and_ours_are_known() {
     let odd = told(&[("a/b", 1), ("load/x/1min", 1), ("load/bytes/sent/2min", 1), ("../x", 1), ("", 1)]);
     assert_eq!(odd, Figures::default());
-    let mut own = read(&mut OwnFigures::default(), 1, &Heard::default(), SECOND);
+    let mut own = read(&mut OwnFigures::default(), 1, &PeerFigures::default(), SECOND);
     own.set_latency(Some(1), Some(2));
     assert_eq!(Figures::of_peer(own.to_peer()), own);
     assert_eq!(own.0.len(), FIGURES.len() + LOADS.len() * SPANS.len());
@@ -209,7 +209,7 @@ fn names_that_nobody_knows_are_ignored_and_ours_are_known() {
 
 #[test]
 fn peers_beyond_the_limit_are_not_kept() {
-    let mut heard = Heard::default();
+    let mut heard = PeerFigures::default();
     for id in 0..300 {
         heard.note(NodeId(id), Figures::default(), SECOND);
     }
@@ -237,7 +237,7 @@ fn versions_are_ordered_by_number() {
 
 #[test]
 fn rates_are_between_the_last_two_times_that_a_peer_told() {
-    let mut heard = Heard::default();
+    let mut heard = PeerFigures::default();
     let figures = |received: u64, dropped: u64| {
         let mut figures = told(&[
             ("publish/messages/received", received),

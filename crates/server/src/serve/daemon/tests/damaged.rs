@@ -7,6 +7,7 @@ use std::path::Path;
 use quorate_state::{GroupId, LogIndex};
 
 use super::*;
+use crate::process::exit::ExitCode;
 
 const SEGMENT: &str = "log/segment-0000000001";
 

@@ -69,7 +69,7 @@ fn causes_of_disconnects_are_told_apart() {
     ended(&node, "lost", 2);
     wait_for_line(&node, &open(0));
 
-    let metrics = node.daemon.as_ref().unwrap().edge().metrics.clone();
+    let metrics = node.daemon.as_ref().unwrap().metrics().clone();
     let _stays = connect("stays");
     node.stop();
     assert!(metrics.render().contains("quorate_disconnects_total{cause=\"shutdown\"} 1\n"));

@@ -8,10 +8,11 @@ use std::path::Path;
 use quorate_codec::{Packet, ReasonCode};
 use quorate_config::network::Network;
 use quorate_config::{
-    ClientCertificate, ListenerLimits, PrincipalSource, ProxySettings, TlsSettings, TlsVersion,
+    Bind, ClientCertificate, ListenerLimits, PrincipalSource, ProxySettings, TlsSettings, TlsVersion,
 };
 
 use super::*;
+use crate::process::exit::ExitCode;
 use crate::testing::{Stream, TlsClient, WebSocketBytes, connect_packet, tls_over};
 
 /// Bytes before MQTT as a proxy on loopback sends them for a client elsewhere.

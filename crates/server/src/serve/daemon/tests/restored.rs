@@ -1,8 +1,15 @@
 //! Clusters that begin from a backup, with real sockets and disks.
 
+use quorate_state::{Incarnation, NodeId};
+
 use super::*;
 use crate::disk::backup::restore::restore;
 use crate::disk::backup::testing::{OldCluster, PARTITIONS};
+use crate::net::hello::{Hello, LinkKind};
+use crate::net::peer::{Links, Local, PeerPlace};
+use crate::net::tls::PeerTls;
+use crate::peers::receiver::PeerReceiver;
+use crate::process::exit::ExitCode;
 
 /// Writes the backup and restores it for each configuration.
 fn restore_all(folder: &TestFolder, configs: &[Config]) {

@@ -1,6 +1,7 @@
 //! Nodes that are to be one cluster and are not, and nodes that have not started yet: each says so, and what helps.
 
 use super::*;
+use crate::process::exit::ExitCode;
 
 /// Starts a node as its packaged configuration does, alone, and ends it.
 fn run_alone(config: &Config) {

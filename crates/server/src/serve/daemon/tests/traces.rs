@@ -109,9 +109,9 @@ fn sampled_message_is_followed_from_publisher_to_subscribers_on_other_nodes() {
     assert_eq!(publish.parent_span_id, 0xb7ad_6b71_6920_3331_u64.to_be_bytes());
     assert_eq!((&deliver.trace_id, &deliver.parent_span_id), (&publish.trace_id, &publish.span_id));
     for node in nodes {
-        let edge = node.daemon.as_ref().unwrap().edge().clone();
-        assert_eq!(edge.metrics.spans_unqueued.value() + edge.metrics.spans_not_exported.value(), 0);
-        assert!(edge.metrics.spans_exported.value() > 0);
+        let metrics = node.daemon.as_ref().unwrap().metrics().clone();
+        assert_eq!(metrics.spans_unqueued.value() + metrics.spans_not_exported.value(), 0);
+        assert!(metrics.spans_exported.value() > 0);
         node.stop();
     }
 }
@@ -135,7 +135,7 @@ fn collector_that_does_not_answer_holds_up_nobody() {
         publisher.publish("a/1", &number.to_string(), false);
         assert_eq!(subscriber.message(), number.to_string());
     }
-    let metrics = node.daemon.as_ref().unwrap().edge().metrics.clone();
+    let metrics = node.daemon.as_ref().unwrap().metrics().clone();
     node.stop();
     assert_eq!(metrics.spans_exported.value(), 0);
 }

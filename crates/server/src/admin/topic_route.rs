@@ -11,8 +11,8 @@ use quorate_node::routing::{RouteMatch, retained_partition};
 use quorate_node::system_topics::is_read_only;
 use serde::Deserialize;
 
-use crate::admin::AdminState;
 use crate::admin::error::{ApiError, ApiQuery};
+use crate::admin::state::AdminState;
 
 /// Which topic.
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
@@ -22,7 +22,7 @@ pub struct RouteQuery {
 }
 
 /// Who would receive a message that a client of this node publishes to a topic.
-#[utoipa::path(get, path = "/v1/route", params(RouteQuery), responses(
+#[utoipa::path(get, path = "/v1/route", tag = "route", params(RouteQuery), responses(
     (status = 200, description = "Where it goes", body = RouteExplanation),
     (status = 400, description = "It is no topic name", body = ErrorBody)
 ))]
@@ -35,13 +35,14 @@ pub async fn route(
         let hint = "give the name that is published to, without + and #";
         return Err(ApiError::bad_request("topic_invalid", message, hint));
     };
-    let found = admin.edge.routing.read().matches(topic.as_str());
-    let name =
-        |nodes: &[quorate_state::NodeId]| nodes.iter().map(|node| admin.edge.lookout.name(*node)).collect();
+    let found = admin.router.routing.read().matches(topic.as_str());
+    let name = |nodes: &[quorate_state::NodeId]| {
+        nodes.iter().map(|node| admin.diagnostics.history.name(*node)).collect()
+    };
     let mut explanation = RouteExplanation {
         node: admin.node_name.to_string(),
         topic: topic.as_str().to_owned(),
-        retained_partition: retained_partition(topic.as_str(), admin.edge.partitions).0,
+        retained_partition: retained_partition(topic.as_str(), admin.router.partitions).0,
         partitions: found.partitions.iter().map(|partition| partition.0).collect(),
         nodes: name(&found.nodes),
         nodes_qos0: name(&found.nodes_qos0),

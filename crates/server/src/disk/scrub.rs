@@ -1,0 +1,119 @@
+//! Scrubbing: a slow walk over the disk that finds damage before a read does.
+//!
+//! Owns: the pace of the walk. Does not: fetch payloads; the log asks `peers::repair`.
+//! Limits: `storage.scrub_bytes_per_second`. See: docs/decisions/0037-damaged-records.md.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use quorate_node::Event;
+use quorate_state::{GroupId, LogIndex};
+use quorate_storage::scrub::{Damage, Scrub};
+use quorate_storage::{Group, Index, LogReader, Offer};
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+use crate::inbox::Inbox;
+use crate::inbox::question::{LiveIndex, Question, ask};
+use crate::limits::SCRUB_PAUSE_MIN;
+use crate::process::exit::{ExitCode, chain, stop_now};
+use crate::status::metrics::Metrics;
+
+/// Walks over the whole disk, again and again, at most so many bytes a second, with a pause as long as the walk; 0 for never. Ends
+/// with the task.
+pub async fn scrub(
+    reader: LogReader,
+    bytes_per_second: u64,
+    inbox: Arc<Inbox<Question>>,
+    metrics: Arc<Metrics>,
+) {
+    if bytes_per_second == 0 {
+        return;
+    }
+    loop {
+        let mut walk = Scrub::new(reader.clone());
+        let (mut left, begun_walk) = (0, Instant::now());
+        loop {
+            let (begun, own, worker) = (Instant::now(), reader.clone(), inbox.clone());
+            let stepped = spawn_blocking(move || {
+                let step = walk.step();
+                let left = step
+                    .as_ref()
+                    .ok()
+                    .and_then(Option::as_ref)
+                    .map_or(0, |step| mend(&own, &worker, &step.damage));
+                (walk, step, left)
+            });
+            let Ok((returned, step, unmended)) = stepped.await else { return };
+            walk = returned;
+            left += unmended;
+            match step {
+                Ok(Some(step)) => {
+                    metrics.scrub_bytes.add(step.bytes);
+                    let due = Duration::from_secs_f64(step.bytes as f64 / bytes_per_second as f64);
+                    sleep(due.saturating_sub(begun.elapsed())).await;
+                }
+                Ok(None) => break,
+                Err(error) if error.is_no_space() => {
+                    tracing::warn!(
+                        reason = chain(&error),
+                        "the walk over the disk ends early: there is no space"
+                    );
+                    break;
+                }
+                // A disk that cannot be read or written: the log would meet it next.
+                Err(error) => stop_now(ExitCode::Disk, &chain(&error)),
+            }
+        }
+        metrics.damage_left.set(left);
+        metrics.scrub_passes.add(1);
+        // Half of the time nothing is read.
+        sleep(begun_walk.elapsed().max(SCRUB_PAUSE_MIN)).await;
+    }
+}
+
+/// Mends what a walk has found; gives the number of places that stay damaged.
+fn mend(reader: &LogReader, inbox: &Arc<Inbox<Question>>, damage: &[Damage]) -> u64 {
+    let mut left = 0;
+    for damage in damage {
+        let offer = match damage {
+            Damage::Entry { group, index } => match reader.mend(*group, *index) {
+                Some(Offer::NobodyHas) if do_without(reader, inbox, *group, *index) => Some(Offer::Taken),
+                offer => offer,
+            },
+            Damage::Body { group, index } => reader.mend_body(*group, *index),
+            Damage::Mended { file } => {
+                tracing::warn!(file, "damaged bytes that are known were written again");
+                Some(Offer::Taken)
+            }
+            Damage::Unknown { file, offset } => {
+                tracing::error!(
+                    file,
+                    offset,
+                    "damaged, and nothing says what was there: at its next start the node joins anew"
+                );
+                None
+            }
+        };
+        if offer != Some(Offer::Taken) {
+            tracing::warn!(?damage, "damage found that nobody can mend now");
+            left += 1;
+        }
+    }
+    left
+}
+
+/// Lets the log of a group begin after an entry that nobody has any more, if nothing here needs it: its checkpoint has what the entry
+/// says, and no session its message. A follower that needs it gets a snapshot. False if something does.
+fn do_without(reader: &LogReader, inbox: &Arc<Inbox<Question>>, group: Group, index: Index) -> bool {
+    let (id, at) = (GroupId(group), LogIndex(index));
+    let floors = ask(inbox, |answer| Question::Floors { wanted: vec![(id, at)], answer });
+    let is_checkpointed = floors.is_ok_and(|floors| floors.first().is_some_and(|floor| *floor >= at));
+    if !is_checkpointed || LiveIndex::new(inbox.clone()).contains(id, at) {
+        return false;
+    }
+    if let Some(term) = reader.term(group, index) {
+        inbox.report(Event::Compacted { group: id, index: at, term });
+    }
+    true
+}

@@ -1,0 +1,256 @@
+//! The first half of a start: open the data directory, bind, find the cluster and recover the log.
+//!
+//! Owns: the order of these steps. Does not: run the node; `daemon` does.
+//! Invariants: once its socket is bound, the admin listener reports what the start is waiting for.
+
+use std::sync::Arc;
+
+use quorate_config::Config;
+use quorate_state::command::NodeRecord;
+use quorate_state::{Incarnation, NodeId};
+use tokio::net::TcpListener;
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+
+use crate::admin::guard::{Guard, Rules};
+use crate::admin::starting;
+use crate::clients::listener::ListenerError;
+use crate::disk::data_dir::{DataFolder, Recovered};
+use crate::disk::disk_full::{DiskReserve, Stopping};
+use crate::disk::founding::{Founding, Settings, text};
+use crate::inbox::Inbox;
+use crate::inbox::question::Question;
+use crate::net::hello::{Hello, LinkKind};
+use crate::net::peer::{Links, Local, PeerPlace};
+use crate::net::tls::PeerTls;
+use crate::peers::receiver::PeerReceiver;
+use crate::peers::repair::RepairPeers;
+use crate::process::memory_budget::MemoryBudget;
+use crate::serve::error::StartError;
+use crate::serve::first_start::FirstStart;
+use crate::serve::recovery::Recovery;
+use crate::serve::sockets::{Addresses, Sockets, bind};
+use crate::status::memory;
+use crate::status::metrics::Metrics;
+use crate::status::startup::StartupStatus;
+
+/// A node that knows its cluster and its identity, and does not run yet.
+pub struct Booted {
+    pub founding: Founding,
+    pub record: NodeRecord,
+    pub addresses: Addresses,
+    pub guard: Arc<Guard>,
+    pub reserve: Arc<DiskReserve>,
+    /// Memory that the process may use, if known.
+    pub budget_bytes: Option<u64>,
+    pub budget: MemoryBudget,
+    pub network: Network,
+    pub metrics: Arc<Metrics>,
+    /// `None` on a single node.
+    pub repair_peers: Option<Arc<RepairPeers>>,
+    pub folder: DataFolder,
+}
+
+/// The links to other nodes, and the inbox that they deliver to.
+pub struct Network {
+    pub local: Arc<Local>,
+    pub inbox: Arc<Inbox<Question>>,
+    pub receiver: Arc<PeerReceiver>,
+    /// `None` on a single node.
+    pub links: Option<Arc<Links>>,
+    /// When the certificate of the links expires, in seconds since 1970.
+    pub certificate_expiry_s: Option<u64>,
+}
+
+/// Brings a node to the point where it can run. Waits for other nodes where it must, unless `stop` becomes true.
+pub fn boot(
+    config: &Config,
+    runtime: &Handle,
+    stop: watch::Receiver<bool>,
+) -> Result<(Booted, Recovered, Sockets), StartError> {
+    let guard = Arc::new(Guard::new(Rules::load(&config.admin)?));
+    let mut folder = DataFolder::open(&config.node.data_dir, &config.node.name)?;
+    let reserve = Arc::new(DiskReserve::open(folder.disk.clone(), config.storage.disk_reserve_bytes));
+    runtime.block_on(reserve.wait_to_start(stop.clone())).map_err(|Stopping| StartError::Stopped)?;
+    let mut sockets = runtime.block_on(bind(config))?;
+    let addresses = sockets.addresses(config)?;
+    let settings = match &folder.founding {
+        Some(founding) => founding.settings().clone(),
+        None => folder.first_settings(config)?,
+    };
+    let waiting: Arc<StartupStatus> = Arc::default();
+    let failed = |source| ListenerError::Bind { bind: config.admin.bind.into(), source };
+    let (admin, answering) = starting::answer(sockets.admin, &waiting, &guard, runtime).map_err(failed)?;
+    sockets.admin = admin;
+
+    let budget_bytes = memory_limit(config);
+    let budget = MemoryBudget::of(budget_bytes);
+    folder.cache_bytes_max = budget.body_cache_bytes(config.storage.body_cache_bytes);
+    let network = Network::start(config, &folder, &settings, budget, sockets.peer.take(), runtime)?;
+    let links = network.links.as_ref();
+    let (founding, mut peers) = match &folder.founding {
+        Some(founding) => (founding.clone(), Vec::new()),
+        None => {
+            let own = network.local.hello(LinkKind::Probe);
+            let (settings, addresses, waiting) = (&settings, &addresses, &waiting);
+            let first = FirstStart { config, settings, own, links, addresses, cluster: None, waiting };
+            first.run(&mut folder, runtime, stop.clone())?
+        }
+    };
+
+    let metrics: Arc<Metrics> = Arc::default();
+    let repair_peers = links.map(|links| RepairPeers::new(links, listed_peers(config), metrics.clone()));
+    let repair_peers = repair_peers.transpose().map_err(StartError::Thread)?;
+    let recovery = Recovery {
+        others: repair_peers.as_ref(),
+        receiver: &network.receiver,
+        config,
+        founding: &founding,
+        links,
+        addresses: &addresses,
+        reserve: &reserve,
+        metrics: &metrics,
+        waiting: &waiting,
+    };
+    let (recovered, new_peers) = recovery.recover(&mut folder, runtime, stop)?;
+    peers.extend(new_peers);
+    network.connect(config, &folder, &founding, peers);
+
+    let record = node_record(config, &folder, &addresses);
+    tracing::info!(
+        node_id = record.id.0,
+        incarnation = record.incarnation.0,
+        cluster = founding.settings().cluster(),
+        groups = recovered.groups.len(),
+        "node starts"
+    );
+    runtime.block_on(answering.end());
+    let booted = Booted {
+        founding,
+        record,
+        addresses,
+        guard,
+        reserve,
+        budget_bytes,
+        budget,
+        network,
+        metrics,
+        repair_peers,
+        folder,
+    };
+    Ok((booted, recovered, sockets))
+}
+
+impl Network {
+    /// Listens for peers. Links are set up by [`Network::connect`].
+    fn start(
+        config: &Config,
+        folder: &DataFolder,
+        settings: &Settings,
+        budget: MemoryBudget,
+        listener: Option<TcpListener>,
+        runtime: &Handle,
+    ) -> Result<Network, StartError> {
+        let listed = listed_peers(config);
+        let own = config.peer.as_ref().map_or("", |peer| peer.advertise.as_str());
+        let local = Local::new(hello_of(folder, settings)).with_settings(settings.text()).at(own, &listed);
+        let local = Arc::new(local);
+        let inbox: Arc<Inbox<Question>> =
+            Arc::new(Inbox::new(budget.client_inbox_bytes(), budget.peer_inbox_bytes()));
+        let receiver = Arc::new(PeerReceiver::new(inbox.clone()));
+        let mut certificate_expiry_s = None;
+        let links = match (&config.peer, listener) {
+            (Some(peer), Some(listener)) => {
+                let tls = PeerTls::load(peer)?;
+                certificate_expiry_s = Some(tls.expires_at_s());
+                if let Err(error) = tls.check(&config.node.name) {
+                    tracing::warn!(%error, "no link between nodes can begin until there is another certificate in [peer]");
+                }
+                let links = Links::new(
+                    local.clone(),
+                    tls,
+                    receiver.clone(),
+                    runtime.clone(),
+                    budget.peer_outgoing_bytes(),
+                );
+                let _entered = runtime.enter();
+                links.listen(listener);
+                Some(links)
+            }
+            _ => None,
+        };
+        Ok(Network { local, inbox, receiver, links, certificate_expiry_s })
+    }
+
+    /// Announces the node's final identity and links to these peers, or to the founders if there are none.
+    fn connect(&self, config: &Config, folder: &DataFolder, founding: &Founding, mut peers: Vec<PeerPlace>) {
+        self.local.update(|hello| {
+            hello.id = NodeId(folder.identity.node_id);
+            hello.disk = folder.identity.disk_uuid;
+            hello.incarnation = Incarnation(folder.identity.incarnation);
+            hello.cluster_id = founding.cluster_id();
+            hello.members = founding.members();
+        });
+        if peers.is_empty() {
+            peers = first_peers(founding, &config.node.name);
+        }
+        if let Some(links) = &self.links {
+            links.set_peers(peers);
+        }
+    }
+}
+
+fn memory_limit(config: &Config) -> Option<u64> {
+    let budget_bytes = config.limits.memory_bytes.or_else(memory::limit_of_system);
+    if budget_bytes.is_none() {
+        tracing::warn!(
+            "no limit of memory is known, so the node does not notice when it runs short: set limits.memory_bytes"
+        );
+    }
+    budget_bytes
+}
+
+fn hello_of(folder: &DataFolder, settings: &Settings) -> Hello {
+    let founding = folder.founding.as_ref();
+    Hello {
+        link: LinkKind::Probe,
+        cluster: settings.cluster().to_owned(),
+        agreement: settings.fingerprint(),
+        cluster_id: founding.map_or([0; 16], Founding::cluster_id),
+        name: folder.identity.node_name.clone(),
+        id: NodeId(folder.identity.node_id),
+        disk: folder.identity.disk_uuid,
+        incarnation: Incarnation(folder.identity.incarnation),
+        members: founding.map(Founding::members).unwrap_or_default(),
+    }
+}
+
+/// Names and addresses of the other nodes in the configuration.
+fn listed_peers(config: &Config) -> Vec<(String, String)> {
+    let others = config.cluster.bootstrap.iter().filter(|node| node.name != config.node.name);
+    others.map(|node| (node.name.clone(), node.peer.clone())).collect()
+}
+
+/// Peers to begin with, until control says who they are.
+fn first_peers(founding: &Founding, own_name: &str) -> Vec<PeerPlace> {
+    founding
+        .founders()
+        .filter(|(member, _)| member.name != own_name)
+        .map(|(member, peer)| PeerPlace { id: member.id, name: member.name, address: peer.to_owned() })
+        .collect()
+}
+
+fn node_record(config: &Config, folder: &DataFolder, addresses: &Addresses) -> NodeRecord {
+    NodeRecord {
+        id: NodeId(folder.identity.node_id),
+        name: text(&config.node.name),
+        disk: folder.identity.disk_uuid,
+        incarnation: Incarnation(folder.identity.incarnation),
+        peer: text(config.peer.as_ref().map_or("", |peer| peer.advertise.as_str())),
+        mqtt: text(&addresses.mqtt()),
+        admin: text(&addresses.admin_url()),
+        zone: text(&config.node.zone),
+        version: text(env!("CARGO_PKG_VERSION")),
+        level: quorate_state::LEVEL,
+    }
+}

@@ -1,0 +1,68 @@
+//! Polls free disk space and the limit of open files.
+//!
+//! Owns: the task, which stops the intake of messages on a nearly full disk and releases or renews the reserve.
+//! Does not: hold the thresholds (`status::headroom`) or make writes wait (`disk::disk_full`).
+
+use std::sync::Arc;
+
+use quorate_node::Event;
+use quorate_node::client::Intake;
+use quorate_storage::Disk;
+
+use crate::disk::disk_full::DiskReserve;
+use crate::limits::{DISK_KEPT_BYTES, LOOK_EVERY};
+use crate::status::events::NodeEvent;
+use crate::status::metrics::process::open_files_max;
+use crate::watch::context::WatchContext;
+
+/// Looks every second, until the task is dropped. A disk that does not even say how much is free holds up one thread and this
+/// task, nothing else.
+pub async fn watch(context: Arc<WatchContext>, disk: Arc<dyn Disk>, reserve: Arc<DiskReserve>) {
+    loop {
+        let (disk, reserve) = (disk.clone(), reserve.clone());
+        let enough_bytes = context.resources.headroom.enough_bytes();
+        let look = move || {
+            let usage = disk.usage().ok();
+            match usage {
+                Some(usage) if usage.available_bytes < DISK_KEPT_BYTES => _ = reserve.give_back(),
+                Some(usage) => reserve.renew(usage.available_bytes, enough_bytes),
+                None => (),
+            }
+            (usage, open_files_max())
+        };
+        if let Ok((usage, files_max)) = tokio::task::spawn_blocking(look).await {
+            let before = context.resources.headroom.intake();
+            let free_bytes = usage.map_or(u64::MAX, |usage| usage.available_bytes);
+            context.resources.headroom.note_disk(free_bytes);
+            context.resources.headroom.note_files(files_max);
+            tell(&context, before, free_bytes);
+        }
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+}
+
+/// Tells operators whether messages are taken in, when that has changed.
+fn tell(context: &WatchContext, before: Intake, free_bytes: u64) {
+    let intake = context.resources.headroom.intake();
+    if intake == before {
+        return;
+    }
+    context.inbox.report(Event::DiskLow(intake == Intake::Closed));
+    match context.resources.headroom.shortage() {
+        Some(shortage) => {
+            context.metrics.disk_low.set(1);
+            context.diagnostics.events.note(&NodeEvent::DiskLow(shortage));
+            tracing::warn!(
+                free_bytes,
+                needed_bytes = shortage.needed_bytes,
+                setting = "storage.disk_soft_bytes",
+                "the disk has little room left: no message is taken in until there is more"
+            );
+        }
+        None => {
+            context.metrics.disk_low.set(0);
+            context.diagnostics.events.note(&NodeEvent::DiskEnough);
+            tracing::info!(free_bytes, "the disk has room again: messages are taken in");
+        }
+    }
+}
