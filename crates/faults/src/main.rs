@@ -43,18 +43,18 @@ use crate::run::Until;
 const USAGE: &str = "\
 Usage: cargo xtask faults [--scenario NAME]... [--minutes N] [--seed N] [--port N] [--report FILE] [--keep] [--list]
                           [--count N] [--without-sync] [--debug]
-       cargo xtask faults --gaps [--beside NAME,...] ...   how long publishers have no answers, --gaps --help says more
+       cargo xtask faults --gaps [--beside NAME,...] ...   measure publisher stalls; see --gaps --help
 
-  --scenario NAME  only these faults; all that this machine can inject by default
-  --minutes N      how long faults come (5); a run takes some longer
-  --count N        so many faults, however long they take
-  --seed N         of the random plan (1)
-  --port N         first of twelve ports on loopback (23500)
-  --keep           keep the folder of the run, with history and logs, also when nothing is wrong
-  --report FILE    write the report as a page
-  --without-sync   the system says that it has synced files, and has not: a run with power cuts must then find losses
-  --debug          a debug build of the nodes (a release build)
-  --list           what there is, and what this machine cannot inject";
+  --scenario NAME  inject only this fault; repeatable [default: all that this machine supports]
+  --minutes N      inject faults for N minutes, then run the checkers [default: 5]
+  --count N        inject N faults, without a time limit
+  --seed N         seed of the random plan [default: 1]
+  --port N         first of twelve loopback ports [default: 23500]
+  --keep           keep the history and logs of a successful run too
+  --report FILE    write the report as Markdown
+  --without-sync   turn syncs into no-ops; a run with power cuts must then find losses
+  --debug          run a debug build of the nodes instead of a release build
+  --list           list the faults, including those that this machine cannot inject";
 
 struct Arguments {
     scenarios: Vec<String>,
@@ -128,7 +128,7 @@ fn start() -> Result<bool> {
     if let Some(unknown) =
         arguments.scenarios.iter().find(|name| nemeses.iter().all(|nemesis| nemesis.name() != **name))
     {
-        bail!("no fault is called {unknown:?}; --list shows them");
+        bail!("unknown fault {unknown:?}; see --list");
     }
     let mut skipped: Vec<report::Skipped> = Vec::new();
     let mut chosen: Vec<Box<dyn Nemesis>> = Vec::new();
@@ -157,7 +157,7 @@ fn start() -> Result<bool> {
     println!("run in {}, seed {}", dir.display(), arguments.seed);
     let syncs = if arguments.without_sync { Syncs::Swallowed } else { Syncs::Done };
     if syncs == Syncs::Swallowed {
-        println!("no sync reaches the disks: what is lost is no defect");
+        println!("syncs are disabled: losses are expected");
         ensure!(machine::missing(&[tracer::PROGRAM]).is_none(), "--without-sync needs {}", tracer::PROGRAM);
     }
     let mut cluster = Cluster::start(&dir, arguments.port, syncs)?;

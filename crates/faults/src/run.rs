@@ -122,7 +122,7 @@ pub fn run(
             }
         };
         println!(
-            "{:>6.1} s  {}: {}; whole again {} ms after healing, terms +{}",
+            "{:>6.1} s  {}: {}; recovered {} ms after healing, terms +{}",
             begin.elapsed().as_secs_f64(),
             fault.name,
             fault.proof,
@@ -195,7 +195,7 @@ fn one_fault(
         match (stalls.longest(), cluster.elections()?.saturating_sub(before)) {
             (stalled, _) if stalled > STALL_MAX => {
                 let stalled = stalled.as_millis();
-                proof = format!("{proof}, elections not judged: this machine stood still for {stalled} ms");
+                proof = format!("{proof}, elections not judged: this machine stalled for {stalled} ms");
             }
             (_, 0) => {}
             (_, count) => problems.push(format!("{count} elections during {}", nemesis.name())),

@@ -71,11 +71,8 @@ pub const CHECKERS: [Checker; 17] = [
     Checker { find_of_cut: Some(shares::find_of_cut), ..checker("shares", "D14", shares::find) },
     checker("order", "D15", order::find),
     checker("minority", "no acknowledgement without a majority", minority::find),
-    checker("recovery", "leaders while nodes are cut off and after healing", recovery::find),
-    Checker {
-        find_of_cut: None,
-        ..checker("coverage", "that checkers have something to check", coverage::find)
-    },
+    checker("recovery", "groups have leaders during partitions and after healing", recovery::find),
+    Checker { find_of_cut: None, ..checker("coverage", "every checker had data to check", coverage::find) },
     Checker { find_of_cut: None, ..checker("answers", "no stuck operation", answers::find) },
 ];
 

@@ -141,7 +141,7 @@ impl Nemesis for Clock {
         match self.change {
             Change::Forward => "the wall clock of the leading node, or of all, jumps an hour ahead",
             Change::Back => "the wall clock of the leading node, or of all, jumps an hour back",
-            Change::Fast => "the wall clock of the leading node, or of all, goes twice as fast",
+            Change::Fast => "the wall clock of the leading node, or of all, runs at double speed",
         }
     }
 

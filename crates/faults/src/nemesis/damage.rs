@@ -71,9 +71,9 @@ impl Nemesis for Damage {
 
     fn what(&self) -> &'static str {
         if self.cuts {
-            "the end of a file of one node is missing when it starts"
+            "a node restarts with a truncated file"
         } else {
-            "a bit in a file of one node is another one when it starts"
+            "a node restarts with a flipped bit in a file"
         }
     }
 

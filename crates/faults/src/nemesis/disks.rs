@@ -134,9 +134,9 @@ impl Nemesis for WrongDisk {
 
     fn what(&self) -> &'static str {
         match self.disk {
-            Disk::Empty => "a node comes back with an empty disk",
-            Disk::Old => "a node comes back with an image of its disk that is some seconds old",
-            Disk::Swapped => "two nodes come back with each other's disk, and must not start",
+            Disk::Empty => "a node restarts with an empty disk",
+            Disk::Old => "a node restarts from a disk image that is a few seconds old",
+            Disk::Swapped => "two nodes swap disks; both must refuse to start",
         }
     }
 

@@ -51,7 +51,7 @@ impl Nemesis for Expired {
     }
 
     fn what(&self) -> &'static str {
-        "the peer certificate of a node expires, the node is killed and started, and gets a new one while it runs"
+        "a node's peer certificate expires; the node is killed and restarted, then the certificate is renewed"
     }
 
     fn lacking(&self) -> Option<String> {

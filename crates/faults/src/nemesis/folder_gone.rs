@@ -27,7 +27,7 @@ impl Nemesis for FolderGone {
     }
 
     fn what(&self) -> &'static str {
-        "the data folder of a running node is removed; the node must end, and joins anew"
+        "the data folder of a running node is removed; the node must exit, then rejoins"
     }
 
     fn lacking(&self) -> Option<String> {

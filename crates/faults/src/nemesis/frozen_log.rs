@@ -40,7 +40,7 @@ impl Nemesis for FrozenLog {
     }
 
     fn what(&self) -> &'static str {
-        "only the thread that writes the log stands still, on the node that leads most partitions"
+        "the log writer thread is frozen on the node that leads most partitions"
     }
 
     fn lacking(&self) -> Option<String> {

@@ -23,7 +23,7 @@ impl Nemesis for IdFight {
     }
 
     fn what(&self) -> &'static str {
-        "four clients take one session from each other, on all nodes"
+        "four clients across all nodes compete for one client identifier"
     }
 
     fn lacking(&self) -> Option<String> {

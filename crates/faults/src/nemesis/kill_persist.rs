@@ -67,7 +67,7 @@ impl Nemesis for KillPersist {
     }
 
     fn what(&self) -> &'static str {
-        "kill -9 just before or after a write, sync, rename or the like, of a node that runs or starts"
+        "kill -9 of a running or starting node just before or after a write, sync, rename or similar call"
     }
 
     fn lacking(&self) -> Option<String> {

@@ -25,7 +25,7 @@ impl Nemesis for LinkFlap {
     }
 
     fn what(&self) -> &'static str {
-        "the link of a node is down for a while, for nodes and clients alike"
+        "a node's link goes down for both peers and clients"
     }
 
     fn lacking(&self) -> Option<String> {

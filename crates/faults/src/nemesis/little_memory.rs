@@ -45,7 +45,7 @@ impl Nemesis for LittleMemory {
     }
 
     fn what(&self) -> &'static str {
-        "a node gets 64 MiB more than it had resident, with what it caches of files"
+        "a node's memory, including page cache, is limited to its resident size plus 64 MiB"
     }
 
     fn lacking(&self) -> Option<String> {

@@ -39,9 +39,9 @@ impl Nemesis for Loss {
 
     fn what(&self) -> &'static str {
         match self.percent {
-            1 => "every node loses 1 % of the packets that come to it",
-            10 => "every node loses 10 % of the packets that come to it",
-            _ => "every node loses 30 % of the packets that come to it",
+            1 => "every node loses 1 % of its incoming packets",
+            10 => "every node loses 10 % of its incoming packets",
+            _ => "every node loses 30 % of its incoming packets",
         }
     }
 

@@ -53,9 +53,9 @@ impl Nemesis for Mangled {
 
     fn what(&self) -> &'static str {
         if self.ordered {
-            "packets to a node wait for 50 to 500 ms, with jitter"
+            "packets to a node are delayed by 50 to 500 ms, with jitter"
         } else {
-            "packets to a node overtake each other, within 5 to 50 ms"
+            "packets to a node are reordered within 5 to 50 ms"
         }
     }
 

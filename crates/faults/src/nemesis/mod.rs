@@ -159,17 +159,14 @@ pub fn all() -> Vec<Box<dyn Nemesis>> {
 /// Faults that no nemesis brings about, with the reason.
 pub const NOT_INJECTED: [(&str, &str); 6] = [
     (
-        "damage to disjoint places on all nodes",
+        "damage at different offsets on all nodes",
         "with more than a minority damaged, nodes wait by design (decision 0034)",
     ),
-    (
-        "a device that fails reads or writes in places",
-        "no device mapper here; strace fails system calls instead",
-    ),
-    ("members added, removed and replaced under faults", "an acceptance test does that, with kills"),
-    ("upgrade and downgrade", "only with a second program in `QUORATE_OTHER_BIN`"),
-    ("a database killed or frozen, its answer lost", "the product has no database sinks"),
-    ("a site lost or cut off", "the product has no second sites"),
+    ("bad sectors", "the harness does not use the device mapper; strace fails system calls instead"),
+    ("members added, removed and replaced under faults", "covered by an acceptance test with kills"),
+    ("upgrade and downgrade", "needs a second binary in `QUORATE_OTHER_BIN`"),
+    ("a database killed or frozen, its answer lost", "Quorate has no database sinks"),
+    ("a site lost or cut off", "Quorate has no standby sites"),
 ];
 
 /// A node that is not this one.

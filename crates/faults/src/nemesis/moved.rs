@@ -22,7 +22,7 @@ impl Nemesis for Moved {
     }
 
     fn what(&self) -> &'static str {
-        "one node is stopped and started at another peer address, or all are killed and have new ones in every file"
+        "one node restarts at a new peer address, or all are killed and restart at new ones"
     }
 
     fn lacking(&self) -> Option<String> {

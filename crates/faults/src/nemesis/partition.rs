@@ -49,9 +49,9 @@ impl Nemesis for Partition {
 
     fn what(&self) -> &'static str {
         match self.shape {
-            Shape::Clean => "a node and the others do not hear each other",
-            Shape::OneWay => "a node does not hear the others, but is heard",
-            Shape::Overlapping => "two nodes do not hear each other, the third hears both",
+            Shape::Clean => "one node is cut off from the others in both directions",
+            Shape::OneWay => "one node can send to the others but receives nothing",
+            Shape::Overlapping => "two nodes cannot reach each other; the third reaches both",
         }
     }
 

@@ -40,9 +40,9 @@ impl Nemesis for PowerCut {
 
     fn what(&self) -> &'static str {
         if self.all {
-            "the volumes of all nodes lose what is not on the device, then kill -9 and a new mount"
+            "the volumes of all nodes lose unsynced writes, then kill -9 and a remount"
         } else {
-            "the volume of a node loses what is not on the device, then kill -9 and a new mount"
+            "the volume of a node loses unsynced writes, then kill -9 and a remount"
         }
     }
 

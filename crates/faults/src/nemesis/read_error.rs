@@ -30,7 +30,7 @@ impl Nemesis for ReadError {
     }
 
     fn what(&self) -> &'static str {
-        "reading gives EIO while a node starts, which must end"
+        "reads fail with EIO during startup; the node must exit"
     }
 
     fn lacking(&self) -> Option<String> {

@@ -26,7 +26,7 @@ impl Nemesis for ReadOnly {
     }
 
     fn what(&self) -> &'static str {
-        "the volume of the node that leads most partitions becomes read-only; the node must end"
+        "the volume of the node that leads most partitions becomes read-only; the node must exit"
     }
 
     fn lacking(&self) -> Option<String> {

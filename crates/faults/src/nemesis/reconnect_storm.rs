@@ -47,7 +47,7 @@ impl Nemesis for ReconnectStorm {
     }
 
     fn what(&self) -> &'static str {
-        "up to 10,000 clients lose their connections at once and come back"
+        "up to 10,000 clients lose their connections at once and reconnect"
     }
 
     fn lacking(&self) -> Option<String> {

@@ -28,7 +28,7 @@ impl Nemesis for Rolling {
     }
 
     fn what(&self) -> &'static str {
-        "all nodes are stopped and started one after another, and one of them is killed while it stops"
+        "all nodes restart in turn; one is killed during its shutdown"
     }
 
     fn lacking(&self) -> Option<String> {

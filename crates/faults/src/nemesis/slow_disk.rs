@@ -36,7 +36,7 @@ impl Nemesis for SlowDisk {
     }
 
     fn what(&self) -> &'static str {
-        "8 to 100 writes in a second to the disk of any node"
+        "one node's disk is limited to between 8 and 100 writes per second"
     }
 
     fn lacking(&self) -> Option<String> {

@@ -101,7 +101,7 @@ impl Nemesis for Standstill {
     }
 
     fn what(&self) -> &'static str {
-        "a machine stands still and its clocks with it, and goes on before its link is back"
+        "a machine is paused with its clocks frozen, and resumes before its link is up"
     }
 
     fn lacking(&self) -> Option<String> {

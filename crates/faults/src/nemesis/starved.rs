@@ -41,7 +41,7 @@ impl Nemesis for Starved {
     }
 
     fn what(&self) -> &'static str {
-        "20 % of a processor for the node that leads most partitions"
+        "the node that leads most partitions is limited to 20 % of a CPU"
     }
 
     fn lacking(&self) -> Option<String> {

@@ -48,7 +48,7 @@ impl Nemesis for Stranger {
     }
 
     fn what(&self) -> &'static str {
-        "a machine with the files of a member comes while that one is down; it must not take its place"
+        "a machine starts with the files of a member that is down; it must not replace that member"
     }
 
     fn lacking(&self) -> Option<String> {

@@ -26,7 +26,7 @@ impl Nemesis for SyncError {
     }
 
     fn what(&self) -> &'static str {
-        "fdatasync gives EIO on the node that leads most partitions, which must end"
+        "fdatasync fails with EIO on the node that leads most partitions; the node must exit"
     }
 
     fn lacking(&self) -> Option<String> {
