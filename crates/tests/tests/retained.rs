@@ -2,9 +2,11 @@
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::cast_possible_truncation)]
 
 use std::collections::BTreeSet;
+use std::process::{Command, Stdio};
 
-use quorate_tests::Cluster;
+use quorate_tests::fault::lacking;
 use quorate_tests::raw::{Connect, Packet, Publish, Raw, publish_bytes, subscribe_bytes};
+use quorate_tests::{Cluster, wait_for};
 
 /// What came for a client, in order, up to so many SUBACKs and messages.
 fn receive(raw: &mut Raw, mut subacks: usize, mut messages: usize) -> Vec<Packet> {
@@ -77,4 +79,78 @@ fn thousands_of_single_subscribes_are_all_acknowledged_and_then_in_force() {
             }
         }
     }
+}
+
+/// Retains a message on `many/0`, `many/1` and so on.
+fn retain_many(cluster: &Cluster, count: u16) {
+    let mut publisher = connect(cluster, 1, &Connect::transient("filler"));
+    for window in (0..count).collect::<Vec<_>>().chunks(200) {
+        let packet = |number: &u16| publish_bytes(&format!("many/{number}"), b"old", true, Some(number + 1));
+        publisher.send(&window.iter().flat_map(packet).collect::<Vec<u8>>()).unwrap();
+        for _ in window {
+            assert!(matches!(publisher.read().unwrap(), Some(Packet::Puback { reason: 0, .. })));
+        }
+    }
+}
+
+/// `--retained-only` stops at the first live message, and each deletion comes back to the subscriber as one.
+#[test]
+fn mosquitto_sub_removes_ten_thousand_retained_messages_in_one_run() {
+    if lacking("removing retained messages", &["mosquitto_sub"]) {
+        return;
+    }
+    for nodes in [1, 3] {
+        let cluster = Cluster::start(&format!("retained-remove-{nodes}"), nodes).unwrap();
+        retain_many(&cluster, 10_000);
+        let ask = |what: &str| {
+            cluster.run(&format!("retained {what} --admin http://{}", cluster.node(0).admin)).unwrap()
+        };
+        assert!(ask("list").contains("many/"));
+        // Version 2.0.11 does not exit after the last deletion, with Mosquitto's broker either.
+        let mut remover = Command::new("mosquitto_sub")
+            .args(["-h", "127.0.0.1", "-p", &cluster.node(0).mqtt_port.to_string()])
+            .args(["-t", "many/#", "--remove-retained", "--retained-only", "-W", "90"])
+            .stdout(Stdio::null())
+            .spawn()
+            .unwrap();
+        let emptied = wait_for("the deletions", || (!ask("list").contains("many/")).then_some(()));
+        remover.kill().unwrap();
+        remover.wait().unwrap();
+        assert!(emptied.is_ok(), "left on {nodes} nodes:\n{}", ask("usage"));
+    }
+}
+
+fn check_live_messages_wait(session: &Connect) {
+    const RETAINED: u16 = 3000;
+    for nodes in [1, 3] {
+        let cluster =
+            Cluster::start(&format!("retained-first-{}-{nodes}", session.client_id), nodes).unwrap();
+        retain_many(&cluster, RETAINED);
+        let mut publisher = connect(&cluster, 2, &Connect::transient("publisher"));
+        // The small window holds most retained messages back until the live ones have been published.
+        let mut subscriber = connect(&cluster, 0, &Connect { receive_max: 100, ..session.clone() });
+        subscriber.subscribe("many/#").unwrap();
+        publisher.publish("many/live-0", b"new", false, None).unwrap();
+        publisher.publish_acked("many/live-1", b"new", false).unwrap();
+
+        let mut retained = BTreeSet::new();
+        for count in 0..RETAINED {
+            let Publish { topic, retain, .. } = subscriber.receive().unwrap();
+            assert!(retain, "{nodes} nodes: {topic} arrived after only {count} retained messages");
+            assert!(retained.insert(topic), "a retained message arrived twice");
+        }
+        let mut live = [(); 2].map(|()| subscriber.receive().unwrap().topic);
+        live.sort();
+        assert_eq!(live, ["many/live-0", "many/live-1"]);
+    }
+}
+
+#[test]
+fn live_messages_follow_all_retained_ones_for_a_transient_session() {
+    check_live_messages_wait(&Connect::transient("transient"));
+}
+
+#[test]
+fn live_messages_follow_all_retained_ones_for_a_durable_session() {
+    check_live_messages_wait(&Connect::durable("durable"));
 }
