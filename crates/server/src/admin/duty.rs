@@ -22,8 +22,6 @@ use tokio::time::Instant;
 
 use crate::admin::error::{ApiError, ApiJson, ApiPath};
 use crate::admin::state::AdminState;
-use crate::inbox::operations::OperationError;
-use crate::inbox::question::Question;
 use crate::limits::{TRANSFER_LOOK_EVERY, TRANSFER_TIMEOUT};
 
 /// Whether a node is taken out of service, and what rests on it still.
@@ -187,26 +185,6 @@ pub async fn finalize(State(admin): State<AdminState>) -> Result<Json<LevelState
     let level = common_level(&status);
     admin.operate(Operation::Finalize { level }, "cannot_finalize").await?;
     Ok(Json(level_of(&NodeStatus { level, ..status })))
-}
-
-impl AdminState {
-    pub(super) async fn status(&self) -> Result<NodeStatus, ApiError> {
-        Ok(self.ask(|answer| Question::Status { with_hash: false, answer }).await?)
-    }
-
-    pub(super) async fn operate(&self, operation: Operation, refused: &'static str) -> Result<(), ApiError> {
-        let carried_out = self.operations.carry_out(&self.inbox, operation).await;
-        carried_out.map_err(|error| match error {
-            OperationError::Refused(why) => {
-                ApiError::conflict(refused, why, "`quorate status` shows the nodes and their state")
-            }
-            OperationError::Undecided | OperationError::Busy => ApiError::unavailable(
-                "undecided",
-                error.to_string(),
-                "see whether it has changed, then ask again: asking twice does no harm",
-            ),
-        })
-    }
 }
 
 /// A member by its name.

@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
+use quorate_node::node::{NodeStatus, Operation};
 use quorate_state::NodeId;
 use tokio::sync::{oneshot, watch};
 
+use crate::admin::error::ApiError;
 use crate::admin::reload::Reloader;
 use crate::disk::backup::views::{BackupViews, PartReader};
 use crate::disk::founding::Settings;
 use crate::inbox::Inbox;
-use crate::inbox::operations::Operations;
+use crate::inbox::operations::{OperationError, Operations};
 use crate::inbox::question::{NoAnswer, Question, ask_bounded};
 use crate::inquiry::context::InquiryContext;
 use crate::net::peer::Links;
@@ -76,6 +78,24 @@ impl AdminState {
     /// Asks the worker.
     pub async fn ask<T>(&self, question: impl FnOnce(oneshot::Sender<T>) -> Question) -> Result<T, NoAnswer> {
         ask_bounded(&self.inbox, question).await
+    }
+
+    pub(super) async fn status(&self) -> Result<NodeStatus, ApiError> {
+        Ok(self.ask(|answer| Question::Status { with_hash: false, answer }).await?)
+    }
+
+    pub(super) async fn operate(&self, operation: Operation, refused: &'static str) -> Result<(), ApiError> {
+        let carried_out = self.operations.carry_out(&self.inbox, operation).await;
+        carried_out.map_err(|error| match error {
+            OperationError::Refused(why) => {
+                ApiError::conflict(refused, why, "`quorate status` shows the nodes and their state")
+            }
+            OperationError::Undecided | OperationError::Busy => ApiError::unavailable(
+                "undecided",
+                error.to_string(),
+                "see whether it has changed, then ask again: asking twice does no harm",
+            ),
+        })
     }
 }
 
