@@ -1,6 +1,6 @@
 //! `quorate config`: what can be said of a configuration without starting a node.
 //!
-//! Owns: printing every error with its place. Does not: parse; the server does, and starts by the same rules. The
+//! Owns: printing every error with its place. Does not: parse; `quorate_config` does, as for a starting node. The
 //! configuration of load balancers is in `front_door`.
 
 use std::borrow::Cow;
@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::anyhow;
 use clap::{Args, Subcommand};
-use quorate_server::config::ConfigError;
+use quorate_config::ConfigError;
 use serde::Serialize;
 
 use crate::exit::{Exit, Failure, Outcome};
@@ -43,7 +43,7 @@ pub async fn run(args: ConfigArgs) -> Outcome {
         ConfigCommand::Check { config, output } => (config, output),
         ConfigCommand::FrontDoor(args) => return front_door::run(*args).await,
     };
-    let loaded = quorate_server::config::load(&config);
+    let loaded = quorate_config::load(&config);
     if form == Output::Json {
         let errors = loaded.err().unwrap_or_default();
         output::print_json(&Checked::of(&config, &errors))?;
@@ -100,7 +100,7 @@ mod tests {
     #[test]
     fn errors_as_json_have_their_place() {
         let file = Path::new("q.toml");
-        let errors = quorate_server::config::parse(file, "[node]\nnmae = 1\n").unwrap_err();
+        let errors = quorate_config::parse(file, "[node]\nnmae = 1\n").unwrap_err();
         let text = serde_json::to_string(&Checked::of(file, &errors)).unwrap();
         assert!(text.starts_with(r#"{"file":"q.toml","errors":[{"line":2,"column":1,"message":""#), "{text}");
         assert_eq!(

@@ -6,10 +6,10 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use quorate_config::Config;
 use quorate_server::backup::restore::restore;
 use quorate_server::backup::restored;
 use quorate_server::backup::verify::{Summary, VerifyError, verify};
-use quorate_server::config::{self, Config};
 use quorate_server::exit::ExitCode;
 use serde::Serialize;
 
@@ -48,7 +48,7 @@ pub struct RestoreArgs {
 /// Runs the command.
 pub fn run(args: RestoreArgs) -> Outcome {
     let config = match &args.config {
-        Some(file) => Some(config::load(file).map_err(|errors| {
+        Some(file) => Some(quorate_config::load(file).map_err(|errors| {
             let lines: Vec<String> = errors.iter().map(ToString::to_string).collect();
             Failure::new(Exit::Daemon(ExitCode::Config), anyhow::Error::msg(lines.join("\n")))
         })?),

@@ -27,5 +27,4 @@ pub mod worker;
 
 pub use disk::{backup, rescue};
 pub use process::exit;
-pub use quorate_config as config;
 pub use serve::{ServeError, ServeOptions, serve};

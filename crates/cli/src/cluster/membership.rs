@@ -11,7 +11,7 @@ use anyhow::anyhow;
 use clap::Args;
 use quorate_api::cluster::NodeState;
 use quorate_api::membership::{Member, Membership, MovingGroup, RemoveAnswer, RemoveRequest};
-use quorate_server::config::{self, Config};
+use quorate_config::Config;
 
 use super::request::post;
 use crate::exit::{Exit, Failure, Outcome};
@@ -87,7 +87,7 @@ pub async fn join(admin: &str, output: Output, args: JoinArgs) -> Outcome {
     let JoinArgs { node, config, wait } = args;
     let membership = fetch(admin).await?;
     if let Some(file) = &config {
-        let loaded = config::load(file).map_err(|errors| {
+        let loaded = quorate_config::load(file).map_err(|errors| {
             let first = errors.first().map(ToString::to_string).unwrap_or_default();
             Failure::new(Exit::Usage, anyhow!("{first}"))
                 .hint(format!("quorate config check --config {}", file.display()))
@@ -439,7 +439,8 @@ mod tests {
         assert_eq!(found.len(), 4, "name, cluster, [peer], bootstrap: {found:?}");
         config.node.name = "n4".to_owned();
         config.cluster.name = "plant".to_owned();
-        let listed = config::BootstrapNode { name: "n2".to_owned(), peer: "10.0.0.12:11883".to_owned() };
+        let listed =
+            quorate_config::BootstrapNode { name: "n2".to_owned(), peer: "10.0.0.12:11883".to_owned() };
         config.cluster.bootstrap = vec![listed];
         assert_eq!(misfits(&membership(), "n4", &config).len(), 1, "[peer]");
         config.node.name = "n3".to_owned();

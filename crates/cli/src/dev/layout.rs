@@ -306,7 +306,7 @@ mod tests {
             let plans = plan(nodes, 1883, 9883).unwrap();
             write(dir.path(), &plans).unwrap();
             for plan in &plans {
-                let config = match quorate_server::config::load(&plan.config_file(dir.path())) {
+                let config = match quorate_config::load(&plan.config_file(dir.path())) {
                     Ok(config) => config,
                     Err(errors) => panic!("{errors:?}"),
                 };

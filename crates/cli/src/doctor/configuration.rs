@@ -4,13 +4,13 @@
 
 use std::path::Path;
 
-use quorate_server::config::{self, Config, ConfigError};
+use quorate_config::{Config, ConfigError};
 
 use super::finding::Finding;
 
 /// Reads the file; without one the settings are those of a node without a file.
 pub fn gather(file: Option<&Path>) -> Result<Config, Vec<ConfigError>> {
-    file.map_or_else(|| Ok(Config::default()), config::load)
+    file.map_or_else(|| Ok(Config::default()), quorate_config::load)
 }
 
 /// A finding for each error.
@@ -33,7 +33,7 @@ mod tests {
     fn every_error_is_a_finding_with_its_place() {
         let file = Path::new("quorate.toml");
         let text = "[node]\nnmae = \"n1\"\n[storage]\nsegment_bytes = \"1KiB\"\n";
-        let found = check(&config::parse(file, text).unwrap_err());
+        let found = check(&quorate_config::parse(file, text).unwrap_err());
         assert_eq!(found.len(), 2, "{found:?}");
         assert_eq!((found[0].code, found[0].place.as_str()), ("config_invalid", "quorate.toml:2:1"));
         assert!(found[0].message.contains("nmae") && !found[0].hint.is_empty(), "{:?}", found[0]);

@@ -9,7 +9,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use quorate_server::config::{Config, StorageSettings};
+use quorate_config::{Config, StorageSettings};
 
 use super::finding::{Finding, Severity};
 use crate::limits::DOCTOR_DIRECTORY_ENTRIES_MAX;

@@ -27,7 +27,7 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
-use quorate_server::config::Config;
+use quorate_config::Config;
 use serde::Serialize;
 
 use crate::exit::{Exit, Failure, Outcome};

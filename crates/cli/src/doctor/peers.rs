@@ -7,7 +7,7 @@
 use std::io;
 use std::time::Duration;
 
-use quorate_server::config::Config;
+use quorate_config::Config;
 use quorate_server::net::tls::{PeerTls, TlsError};
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpStream, lookup_host};

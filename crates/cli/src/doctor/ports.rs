@@ -8,7 +8,7 @@ use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
-use quorate_server::config::{Bind, Config};
+use quorate_config::{Bind, Config};
 
 use super::finding::Finding;
 use super::process::{self, Process, Processes};
@@ -232,7 +232,7 @@ mod tests {
     #[test]
     fn unix_socket_needs_a_directory() {
         let text = "[[listener]]\nkind = \"tcp\"\nbind = \"unix:/no/such/directory/socket\"\n";
-        let config = quorate_server::config::parse(Path::new("q.toml"), text).unwrap();
+        let config = quorate_config::parse(Path::new("q.toml"), text).unwrap();
         let facts = PortFacts { homeless: homeless(&config), ..PortFacts::default() };
         assert_eq!(check(&facts)[0].code, "socket_dir_missing");
         assert!(homeless(&Config::default()).is_empty());

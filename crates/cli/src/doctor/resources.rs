@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use quorate_server::config::Config;
+use quorate_config::Config;
 use quorate_server::limits::{DEPARTURE_MAX, LISTEN_BACKLOG, STOP_TIMEOUT};
 
 use super::finding::{Finding, Severity};

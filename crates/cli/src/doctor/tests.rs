@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 use quorate_api::{ClusterState, NodeState, NodeStatus};
-use quorate_server::config::PeerSettings;
+use quorate_config::PeerSettings;
 use quorate_server::net::tls::PeerTls;
 use rcgen::{
     BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, SanType,
