@@ -9,8 +9,7 @@ use crate::command::{Command, GROUPS};
 pub const VALUE: &str = "{}";
 
 /// Words that follow `quorate` in prose, in a generated file's header or in a `$SYS` value.
-const NOT_COMMANDS: [&str; 5] =
-    ["version", "config front-door --watch", "cert makes", "cert creates", "cert generates"];
+const NOT_COMMANDS: [&str; 4] = ["version", "config front-door --watch", "cert makes", "cert creates"];
 
 /// A command that a reader is told to run.
 pub struct Advice {
