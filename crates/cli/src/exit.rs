@@ -16,7 +16,7 @@ Exit codes:
   4    doctor found errors
   27   sub, rr: the -W timeout expired
   130  interrupted
-If the broker refuses pub, sub or rr, the exit code is the CONNACK code: 1 to 5 in MQTT 3, 128 or above in MQTT 5.
+If the broker refuses pub, sub or rr, the exit code is the CONNACK code: 1 to 5 in MQTT 3, 128 or above in MQTT 5. \
 serve, restore and rescue list their own exit codes in their --help.";
 
 /// Why a command did not succeed, as the operating system sees it.

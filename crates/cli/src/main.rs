@@ -65,7 +65,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Where to find the pages that help texts and hints name.
 const MANUAL_HELP: &str = "\
-Paths that start with docs/ refer to the manual. The package installs it in /usr/share/doc/quorate/docs; it is also
+Paths that start with docs/ refer to the manual. The package installs it in /usr/share/doc/quorate/docs; it is also \
 in the source tree. Start with docs/operations/README.md.";
 
 /// MQTT broker cluster that loses nothing it has acknowledged.

@@ -183,6 +183,7 @@ fn spelled(arg: &Arg) -> String {
     let names =
         [arg.get_short().map(|short| format!("-{short}")), arg.get_long().map(|long| format!("--{long}"))];
     let mut spelled: Vec<String> = names.into_iter().flatten().collect();
+    spelled.extend(arg.get_visible_aliases().unwrap_or_default().iter().map(|alias| format!("--{alias}")));
     let values: Vec<&str> = match arg.get_value_names() {
         Some(names) if arg.get_action().takes_values() => names.iter().map(|name| name.as_str()).collect(),
         _ => Vec::new(),

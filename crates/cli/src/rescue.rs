@@ -17,8 +17,8 @@ use crate::utc::utc;
 /// Flags of `quorate rescue`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Use rescue when a cluster has permanently lost its majority. Stop the surviving nodes and pass every data directory
-you can read. Rescue takes each group from its most recent copy and does not modify the directories. Then create a
+Use rescue when a cluster has permanently lost its majority. Stop the surviving nodes and pass every data directory \
+you can read. Rescue takes each group from its most recent copy and does not modify the directories. Then create a \
 new cluster from the file with `quorate restore`. See docs/operations/lost-majority.md.
 
 Exit codes:

@@ -21,7 +21,7 @@ use crate::utc::utc;
 /// Flags of `quorate restore`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Stop the old cluster permanently. Restore the same file into an empty data directory on every initial node of the
+Stop the old cluster permanently. Restore the same file into an empty data directory on every initial node of the \
 new cluster, and only then start the nodes. See docs/operations/backup.md.
 
 Exit codes:

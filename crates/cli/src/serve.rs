@@ -12,10 +12,10 @@ use crate::exit::{Exit, Failure, Outcome};
 /// Flags of `quorate serve`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Without --config, runs a single node on 127.0.0.1 with its data in ./quorate-data: MQTT on port 1883, WebSocket on
+Without --config, runs a single node on 127.0.0.1 with its data in ./quorate-data: MQTT on port 1883, WebSocket on \
 8083, admin HTTP on 9883.
 
-SIGTERM and SIGINT stop the node cleanly. SIGHUP reloads the configuration and the listeners' certificates; changed
+SIGTERM and SIGINT stop the node cleanly. SIGHUP reloads the configuration and the listeners' certificates; changed \
 certificate files are also detected automatically.
 
 Exit codes:

@@ -23,7 +23,7 @@ Shapes:
   storm        drop --connections at once and reconnect them; --persistent resumes their sessions
   subscribe    subscribe one client to --filters at once; --retained also waits for the retained messages
 
-With --rate, a message sent more than 5 ms late is timed from when it was due, so a broker stall shows in every
+With --rate, a message sent more than 5 ms late is timed from when it was due, so a broker stall shows in every \
 message it delayed. Server figures cover the whole run, including setup and cleanup.")]
 pub struct BenchArgs {
     /// Load shape

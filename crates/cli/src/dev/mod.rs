@@ -33,7 +33,7 @@ use welcome::Welcome;
 /// Flags of `quorate dev`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-All nodes listen on 127.0.0.1, on consecutive ports: MQTT from --mqtt-port, admin from --admin-port, peers from
+All nodes listen on 127.0.0.1, on consecutive ports: MQTT from --mqtt-port, admin from --admin-port, peers from \
 --mqtt-port + 10000, and WebSocket from 8083 (or from --mqtt-port + 1000 if that is not 1883).
 Each node logs to DIR/nI/quorate.log; warnings and errors also appear on the terminal.
 Restart a killed node with: quorate serve --config DIR/nI/quorate.toml")]

@@ -42,7 +42,7 @@ use process::Processes;
 /// Flags of `quorate doctor`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Run doctor on the node's machine as the node's user, whether or not the node is running. It changes nothing.
+Run doctor on the node's machine as the node's user, whether or not the node is running. It changes nothing. \
 docs/operations/doctor.md explains each finding.
 
 Exit codes:

@@ -25,10 +25,10 @@ use watch::Watch;
 /// Flags of `quorate config front-door`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Prints the configuration to standard output; its first lines show the listener that the nodes need. The balancer
+Prints the configuration to standard output; its first lines show the listener that the nodes need. The balancer \
 must be able to reach /readyz on each node's admin listener.
 
-nginx has no active health checks. With --watch, this command keeps running and checks the nodes itself: whenever
+nginx has no active health checks. With --watch, this command keeps running and checks the nodes itself: whenever \
 the set of ready nodes changes, it rewrites --upstream-file and runs --reload.
 
 Exit codes:
