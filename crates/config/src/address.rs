@@ -17,7 +17,7 @@ pub fn check_name(reader: &mut Reader<'_>, place: &Place, key: &str, name: &str)
         reader.error(
             place,
             format!("`{key}` is \"{}\"", name.escape_debug()),
-            "use 1 to 63 of a-z, 0-9 and -, the first and last not -",
+            "use 1 to 63 characters from a-z, 0-9 and -, with no - at either end",
         );
     }
 }
@@ -39,7 +39,8 @@ pub fn read_address(
                     "write an IP address and a port, like \"127.0.0.1:1883\" or \"[::1]:1883\"".to_owned()
                 }
             };
-            let message = format!("`{full}` is \"{}\", which is no address and port", text.escape_debug());
+            let message =
+                format!("`{full}` is \"{}\", which is not an address and port", text.escape_debug());
             reader.error(&place, message, hint);
             None
         }
@@ -50,7 +51,7 @@ pub fn check_plaintext(reader: &mut Reader<'_>, place: &Place, bind: SocketAddr,
     if !bind.ip().is_loopback() && !insecure {
         reader.error(
             place,
-            format!("{what} would speak plain text beyond loopback on {bind}"),
+            format!("{what} would use plain text beyond loopback on {bind}"),
             "bind 127.0.0.1, or set insecure = true there if the network is trusted",
         );
     }
@@ -63,7 +64,7 @@ pub fn check_host_port(reader: &mut Reader<'_>, place: &Place, key: &str, text: 
     if !valid {
         reader.error(
             place,
-            format!("`{key}` is \"{}\", which is no host and port", text.escape_debug()),
+            format!("`{key}` is \"{}\", which is not a host and port", text.escape_debug()),
             "write it like \"10.0.0.1:11883\" or \"n1.example.net:11883\"",
         );
     }

@@ -124,14 +124,11 @@ pub fn load(path: &Path) -> Result<Config, Vec<ConfigError>> {
     if length.len() > CONFIG_BYTES_MAX {
         return Err(unreadable(
             format!("the file has {} bytes", length.len()),
-            "a configuration has at most 1 MiB: is this the right file?",
+            "a configuration is at most 1 MiB: is this the right file?",
         ));
     }
     let bytes = std::fs::read(path).map_err(|error| {
-        unreadable(
-            format!("the file cannot be read: {error}"),
-            "name a file that the user of the node may read",
-        )
+        unreadable(format!("the file cannot be read: {error}"), "name a file that the node's user can read")
     })?;
     parse(path, &text::decoded(path, bytes).map_err(|error| vec![error])?)
 }
@@ -234,7 +231,7 @@ fn check_ports(reader: &mut Reader<'_>, config: &Config, admin: &Place, peer: &P
         if let Some((other, address)) = taken.iter().find(|(_, other)| listener::collide(bind, *other)) {
             reader.error(
                 place,
-                format!("`{name}` ({bind}) and {other} ({address}) want the same port"),
+                format!("`{name}` ({bind}) and {other} ({address}) use the same port"),
                 "give each its own port",
             );
         }

@@ -68,7 +68,7 @@ fn directive(part: &str) -> Result<String, String> {
         Some((module, word)) => {
             let (module, word) = (module.trim(), word.trim());
             if !is_module(module) {
-                return Err(format!("`{module}` is the name of no module"));
+                return Err(format!("`{module}` is not a known module"));
             }
             let level = level(word).ok_or_else(|| unknown_level(word))?;
             Ok(format!("{module}={level}"))
@@ -97,7 +97,7 @@ fn is_known(name: &str) -> bool {
 }
 
 fn unknown_level(word: &str) -> String {
-    format!("`{}` is no level", word.escape_debug())
+    format!("`{}` is not a log level", word.escape_debug())
 }
 
 #[cfg(test)]
@@ -134,14 +134,14 @@ mod tests {
         for (text, named) in [
             ("", "empty"),
             (" , ", "empty"),
-            ("wran", "`wran` is no level"),
-            ("info;debug", "`info;debug` is no level"),
-            ("info debug", "no level"),
-            ("quorate=loud", "`loud` is no level"),
-            ("quorate=", "`` is no level"),
-            ("info,quorates", "`quorates` is no level"),
-            ("=!=", "no module"),
-            ("quorate.server=debug", "no module"),
+            ("wran", "`wran` is not a log level"),
+            ("info;debug", "`info;debug` is not a log level"),
+            ("info debug", "not a log level"),
+            ("quorate=loud", "`loud` is not a log level"),
+            ("quorate=", "`` is not a log level"),
+            ("info,quorates", "`quorates` is not a log level"),
+            ("=!=", "not a known module"),
+            ("quorate.server=debug", "not a known module"),
             ("quorate[=debug", ""),
         ] {
             let error = normalised(text).unwrap_err();

@@ -36,15 +36,15 @@ pub fn errors(file: &Path, text: &str) -> Option<Vec<ConfigError>> {
     };
     let whole = error(
         *first,
-        "this is a configuration of Mosquitto".to_owned(),
-        "write one in TOML, with tables and key = value: docs/configuration.md has all keys. What the lines of this one are \
-         called there follows"
+        "this is a Mosquitto configuration".to_owned(),
+        "Quorate uses TOML: see docs/operations/from-mosquitto.md, and docs/configuration.md for all keys. \
+         The equivalent of each line follows"
             .to_owned(),
     );
     let each = known
         .iter()
         .take(LINES_TOLD_MAX)
-        .map(|(line, key, hint)| error(*line, format!("`{key}` is a key of Mosquitto"), hint.clone()));
+        .map(|(line, key, hint)| error(*line, format!("`{key}` is a Mosquitto key"), hint.clone()));
     Some(std::iter::once(whole).chain(each).collect())
 }
 
@@ -62,15 +62,15 @@ fn translated(key: &str, value: &str) -> Option<String> {
             let mut words = value.split_whitespace();
             let (port, address) = (words.next().unwrap_or("1883"), words.next().unwrap_or("0.0.0.0"));
             format!(
-                "write [[listener]] with bind = \"{address}:{port}\", and insecure = true if it speaks plain text beyond this \
-                 machine"
+                "write [[listener]] with bind = \"{address}:{port}\", and insecure = true if it serves \
+                 plain text beyond this machine"
             )
         }
         "bind_address" => format!("write bind = \"{value}:1883\" in a [[listener]]"),
         "protocol" if value == "websockets" => "write kind = \"websocket\" in its [[listener]]".to_owned(),
         "protocol" => "write kind = \"tcp\" in its [[listener]]".to_owned(),
         "allow_anonymous" => plain("limits", "anonymous"),
-        "persistence" => "nothing is to be written: sessions and messages are always kept".to_owned(),
+        "persistence" => "leave it out: sessions and messages are always kept".to_owned(),
         "persistence_location" => {
             format!("write data_dir = \"{value}\" in [node]; it must be a folder of its own")
         }
@@ -97,9 +97,9 @@ fn translated(key: &str, value: &str) -> Option<String> {
         "sys_interval" => seconds("sys", "interval"),
         "log_type" => "write level = \"info\" in [log], or warn, or debug".to_owned(),
         "log_dest" | "log_timestamp" => {
-            "nothing is to be written: the log goes to standard error, with times".to_owned()
+            "leave it out: the log goes to standard error, with timestamps".to_owned()
         }
-        "pid_file" | "user" => "nothing is to be written: the service manager knows".to_owned(),
+        "pid_file" | "user" => "leave it out: the service manager handles this".to_owned(),
         "password_file"
         | "acl_file"
         | "plugin"
@@ -110,7 +110,7 @@ fn translated(key: &str, value: &str) -> Option<String> {
         | "address"
         | "topic"
         | "remote_username"
-        | "remote_password" => "it has no counterpart here".to_owned(),
+        | "remote_password" => "Quorate has no equivalent".to_owned(),
         _ => return None,
     })
 }
@@ -127,7 +127,7 @@ mod tests {
         let errors = crate::parse(Path::new("mosquitto.conf"), text).unwrap_err();
         let said: Vec<String> = errors.iter().map(ToString::to_string).collect();
         assert!(
-            said[0].starts_with("mosquitto.conf:3:1: this is a configuration of Mosquitto; "),
+            said[0].starts_with("mosquitto.conf:3:1: this is a Mosquitto configuration; "),
             "{}",
             said[0]
         );

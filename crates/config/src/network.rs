@@ -17,10 +17,10 @@ pub struct Network {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NetworkError {
     /// No address.
-    #[error("the part before / is no IP address")]
+    #[error("the part before / is not an IP address")]
     Address,
     /// No number, or more than the address has bits.
-    #[error("the part after / is no number of bits of that address")]
+    #[error("the part after / is not a valid prefix length for that address")]
     Prefix,
     /// `10.0.0.1/8`: perhaps one address was meant, perhaps all of them.
     #[error("the address has bits beyond the prefix")]

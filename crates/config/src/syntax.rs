@@ -28,23 +28,29 @@ pub fn explained(text: &str, offset: usize, said: &str) -> Slip {
     if let Some(odd) = line.chars().find(|c| is_unseen(*c)) {
         return slip(
             format!(
-                "the line has an invisible character, U+{:04X}, as web pages and text programs put in",
+                "the line has an invisible character, U+{:04X}, probably pasted from a web page or word processor",
                 u32::from(odd)
             ),
-            "type the line anew, with plain spaces".to_owned(),
+            "retype the line with plain spaces".to_owned(),
         );
     }
     if said.contains("carriage return") {
         return slip(
-            "the lines end in CR alone, as very old programs save them".to_owned(),
-            "save the file with line ends of Unix (LF) or Windows (CRLF)".to_owned(),
+            "the lines end in CR alone".to_owned(),
+            "save the file with Unix (LF) or Windows (CRLF) line endings".to_owned(),
         );
     }
     if line.starts_with("```") {
-        return slip("the line is of Markdown, where the text was copied".to_owned(), "remove it".to_owned());
+        return slip(
+            "the line is Markdown, probably copied along with the text".to_owned(),
+            "remove it".to_owned(),
+        );
     }
     if line.starts_with(';') || line.starts_with("//") || line.starts_with("--") {
-        return slip("the line is no key = value".to_owned(), "comments begin with #".to_owned());
+        return slip(
+            "the line is not of the form key = value".to_owned(),
+            "comments begin with #".to_owned(),
+        );
     }
     if said.contains("duplicate key") {
         return duplicate(text, begin, line);
@@ -72,13 +78,11 @@ fn duplicate(text: &str, begin: usize, line: &str) -> Slip {
         .rposition(|other| same(other))
         .map_or(String::new(), |at| format!(" in line {}", at + 1));
     let hint = if is_table {
-        format!(
-            "put all its keys below the one{first}; [[listener]] with two brackets may stand several times"
-        )
+        format!("put all its keys below the one{first}; [[listener]] with two brackets may be repeated")
     } else {
-        format!("remove this one or that{first}")
+        format!("remove this one or the one{first}")
     };
-    Slip { message: Some(format!("{name} is here twice")), hint }
+    Slip { message: Some(format!("{name} appears twice")), hint }
 }
 
 fn of_value(key: &str, value: &str) -> Option<Slip> {
@@ -97,8 +101,12 @@ fn of_value(key: &str, value: &str) -> Option<Slip> {
         return None;
     }
     match bare.to_ascii_lowercase().as_str() {
-        "true" | "yes" | "on" => return slip("yes and no are written in small letters", "true".to_owned()),
-        "false" | "no" | "off" => return slip("yes and no are written in small letters", "false".to_owned()),
+        "true" | "yes" | "on" => {
+            return slip("booleans are written as lowercase true or false", "true".to_owned());
+        }
+        "false" | "no" | "off" => {
+            return slip("booleans are written as lowercase true or false", "false".to_owned());
+        }
         _ => (),
     }
     if suggestion::has_unit(bare) || bare.chars().any(|c| c.is_ascii_alphabetic() || "/:.".contains(c)) {
@@ -115,7 +123,7 @@ fn of_other_format(line: &str) -> Option<Slip> {
         false => format!("\"{}\"", value.trim_matches(['"', '\''])),
     };
     if line.starts_with('{') {
-        let message = Some("this looks like JSON, and the configuration is TOML".to_owned());
+        let message = Some("this looks like JSON, but the configuration is TOML".to_owned());
         return Some(Slip { message, hint: "write tables as [node] and keys as name = \"n1\"".to_owned() });
     }
     let (key, value) = line.split_once([':', ' ', '\t'])?;
@@ -152,12 +160,12 @@ mod tests {
             (
                 "[node]\nname = \"a\"\nname = \"b\"\n",
                 "q.toml:3:",
-                "name is here twice; remove this one or that in line 2",
+                "name appears twice; remove this one or the one in line 2",
             ),
             ("[node]\n[log]\n[node]\n", "q.toml:3:", "below the one in line 1"),
             ("[node]\ndata_dir = \"C:\\data\"\n", "q.toml:2:", "write data_dir = 'C:\\data'"),
             ("{\n  \"node\": {}\n}\n", "q.toml:1:", "this looks like JSON"),
-            ("```toml\n[node]\n", "q.toml:1:", "the line is of Markdown"),
+            ("```toml\n[node]\n", "q.toml:1:", "the line is Markdown"),
             ("[node]\rname = \"n1\"\r", "q.toml:1:", "the lines end in CR alone"),
             ("[node]\nname =\n", "q.toml:2:", "the key has no value"),
         ] {

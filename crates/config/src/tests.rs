@@ -95,7 +95,7 @@ fn each_kind_of_error_is_found() {
     check_errors("[node]\nname = \"N 1\"\n", &[(2, 8, "a-z")]);
     check_errors("[[listener]]\nkind = \"udp\"\nbind = \"127.0.0.1:1\"\n", &[(2, 8, "choose one of")]);
     check_errors("[[listener]]\nkind = \"tcp\"\n", &[(1, 1, "`listener[0].bind` is missing")]);
-    check_errors("[[listener]]\nbind = \"localhost\"\n", &[(2, 8, "no address and port")]);
+    check_errors("[[listener]]\nbind = \"localhost\"\n", &[(2, 8, "not an address and port")]);
     check_errors("[[listener]]\nbind = \"0.0.0.0:1883\"\n", &[(2, 8, "insecure = true")]);
     check_errors("[admin]\nbind = \"10.0.0.1:9883\"\n", &[(2, 8, "openssl rand -hex 32")]);
     check_errors("[admin]\nhost_names = [\"a\", \"http://b\"]\n", &[(2, 20, "without scheme and port")]);
@@ -159,7 +159,7 @@ fn traces_need_somewhere_to_go() {
     let telemetry = parse(Path::new("q.toml"), text).unwrap().telemetry;
     assert_eq!(telemetry.sample_ratio, 0.25);
     assert_eq!(telemetry.otlp_endpoint.unwrap().to_string(), "http://127.0.0.1:4318/v1/traces");
-    check_errors("[telemetry]\nsample_ratio = 1\n", &[(2, 16, "say where traces go")]);
+    check_errors("[telemetry]\nsample_ratio = 1\n", &[(2, 16, "set otlp_endpoint")]);
     check_errors("[telemetry]\nsample_ratio = 1.5\n", &[(2, 16, "from 0 to 1")]);
     check_errors("[telemetry]\nsample_ratio = \"x\"\n", &[(2, 16, "from 0 to 1")]);
     check_errors("[telemetry]\notlp_endpoint = \"https://a\"\n", &[(2, 17, "only plain HTTP")]);
@@ -243,7 +243,7 @@ fn listener_keys_that_do_not_fit_together_are_refused() {
     let files = "cert_file = \"c\"\nkey_file = \"k\"\n";
     assert!(parse(Path::new("q.toml"), &tls(files)).is_ok(), "TLS needs no insecure = true");
     for keys in ["client_certificate = \"required\"\n", "client_ca_file = \"ca\"\n"] {
-        check_errors(&tls(&format!("{files}{keys}")), &[(1, 1, "do not fit together")]);
+        check_errors(&tls(&format!("{files}{keys}")), &[(1, 1, "are inconsistent")]);
     }
     let named = "principal = \"certificate\"\n";
     check_errors(&tls(&format!("{files}{named}")), &[(6, 13, "no client has a certificate here")]);
@@ -252,8 +252,8 @@ fn listener_keys_that_do_not_fit_together_are_refused() {
     check_errors(&tls(&format!("{files}tls_version_min = \"1.1\"\n")), &[(6, 19, "\"1.2\", \"1.3\"")]);
     let tcp = |keys: &str| format!("[[listener]]\nbind = \"127.0.0.1:1\"\n{keys}");
     check_errors(&tcp("cert_file = \"c\"\n"), &[(3, 13, "TLS only")]);
-    check_errors(&tcp("proxy_protocol = true\n"), &[(1, 1, "do not fit together")]);
-    check_errors(&tcp("proxy_trusted = [\"10.0.0.1\"]\n"), &[(3, 17, "do not fit together")]);
+    check_errors(&tcp("proxy_protocol = true\n"), &[(1, 1, "are inconsistent")]);
+    check_errors(&tcp("proxy_trusted = [\"10.0.0.1\"]\n"), &[(3, 17, "are inconsistent")]);
     check_errors(
         &tcp("proxy_protocol = true\nproxy_trusted = [\"10.0.0.1/8\", 5]\n"),
         &[(4, 18, "beyond the prefix"), (4, 32, "an array of strings")],
@@ -314,7 +314,7 @@ fn value_that_was_meant_is_suggested() {
         (
             "[limits]\nsession_expiry_max = \"1.5h\"\n",
             (2, 22),
-            "`1.5h` is no whole number; write session_expiry_max = \"90m\"",
+            "`1.5h` is not a whole number; write session_expiry_max = \"90m\"",
         ),
         (
             "[limits]\npacket_bytes_max = 262144\n",
@@ -331,7 +331,7 @@ fn value_that_was_meant_is_suggested() {
         ("[admin]\nbind = 9883\n", (2, 8), "write bind = \"127.0.0.1:9883\""),
         ("[admin]\nbind = \"localhost:9883\"\n", (2, 8), "write bind = \"127.0.0.1:9883\""),
         ("[listener]\nbind = \"127.0.0.1:1\"\n", (1, 1), "write [[listener]], with two brackets"),
-        ("[log]\nlevel = \"wran\"\n", (2, 9), "`wran` is no level"),
+        ("[log]\nlevel = \"wran\"\n", (2, 9), "`wran` is not a log level"),
     ] {
         check_errors(text, &[(place.0, place.1, words)]);
     }
@@ -358,7 +358,7 @@ fn port_that_is_wanted_twice_is_told_with_both() {
     check_errors(&format!("{listener}{all}"), &[(4, 8, "the one named tcp has 127.0.0.1:1883")]);
     check_errors(
         &format!("{listener}[admin]\nbind = \"127.0.0.1:1883\"\n"),
-        &[(4, 8, "`admin.bind` (127.0.0.1:1883) and listener tcp (127.0.0.1:1883) want the same port")],
+        &[(4, 8, "`admin.bind` (127.0.0.1:1883) and listener tcp (127.0.0.1:1883) use the same port")],
     );
     let apart = "[[listener]]\nbind = \"127.0.0.2:1883\"\n";
     assert!(parse(Path::new("q.toml"), &format!("{listener}{apart}")).is_ok());

@@ -24,7 +24,7 @@ pub fn decoded(file: &Path, bytes: Vec<u8>) -> Result<String, ConfigError> {
         return Err(error(
             1,
             1,
-            format!("the file is in {encoding}, as Windows programs save \"Unicode\""),
+            format!("the file is in {encoding}, which Windows programs call \"Unicode\""),
             hint,
         ));
     }
@@ -38,7 +38,7 @@ pub fn decoded(file: &Path, bytes: Vec<u8>) -> Result<String, ConfigError> {
         error(
             line,
             column,
-            format!("the file is not UTF-8: the byte 0x{byte:02x} is none of its characters"),
+            format!("the file is not UTF-8: the byte 0x{byte:02x} is invalid"),
             "save it as UTF-8; it may be in an older encoding, such as Windows-1252 (iconv -f WINDOWS-1252 -t UTF-8)".to_owned(),
         )
     })

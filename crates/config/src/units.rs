@@ -13,7 +13,7 @@ pub enum UnitError {
     #[error("`{0}` does not start with a whole number")]
     Number(String),
     /// A number with a fraction.
-    #[error("`{0}` is no whole number")]
+    #[error("`{0}` is not a whole number")]
     Fraction(String),
     /// The unit is missing or unknown.
     #[error("`{0}` is not a known unit")]

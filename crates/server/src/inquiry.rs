@@ -46,7 +46,7 @@ pub async fn run(context: Arc<InquiryContext>) {
             let answer = match serde_json::from_slice(&body) {
                 Ok(inquiry) => local::answer(&context, inquiry).await,
                 Err(error) => {
-                    tracing::debug!(peer = from.0, %error, "inquiry of a peer cannot be read");
+                    tracing::debug!(peer = from.0, %error, "cannot decode a peer's inquiry");
                     Answer::Unknown
                 }
             };

@@ -93,7 +93,7 @@ pub fn serve(options: ServeOptions) -> Result<(), ServeError> {
         signal(SignalKind::hangup())?
     };
     let manager = ServiceManager::of_environment();
-    manager.status("starting: recovers its log, and at the very first start waits for the other first nodes");
+    manager.status("starting: recovering the log and, at the first start, waiting for the other first nodes");
     let source = Source { file: options.config, log };
     let daemon = match Daemon::start_from(&config, source, runtime.handle(), stop.clone()) {
         Err(StartError::Stopped) => return Ok(()),
@@ -146,7 +146,7 @@ fn end_in_time(after: Duration) {
     std::thread::spawn(move || {
         #[expect(clippy::disallowed_methods, reason = "it is the deadline itself")]
         std::thread::sleep(after);
-        tracing::warn!("the clean stop takes too long and is cut short");
+        tracing::warn!("the clean stop took too long and was cut short");
         std::process::exit(ExitCode::Clean.number());
     });
 }

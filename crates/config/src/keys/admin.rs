@@ -39,9 +39,9 @@ pub fn read_admin(
     if !bind.ip().is_loopback() && !insecure && token_file.is_none() {
         reader.error(
             &place,
-            format!("everybody who reaches {bind} could administer this node"),
-            "bind 127.0.0.1, or name a file with a secret of at least 16 characters in token_file (openssl rand -hex 32 \
-             makes one), or set insecure = true there if all who reach it may",
+            format!("anyone who can reach {bind} could administer this node"),
+            "bind 127.0.0.1, or name a file with a secret of at least 16 characters in token_file (openssl \
+             rand -hex 32 generates one), or set insecure = true there if the network is trusted",
         );
     }
     AdminSettings { bind, insecure, token_file, host_names }
@@ -68,7 +68,7 @@ fn read_host_names(reader: &mut Reader<'_>, section: &mut Section<'_, '_>) -> Ve
         } else {
             reader.error(
                 &place,
-                format!("`admin.host_names` has \"{}\", which is no host name", text.escape_debug()),
+                format!("`admin.host_names` has \"{}\", which is not a host name", text.escape_debug()),
                 "write names without scheme and port, like [\"n1.example.net\"]",
             );
         }

@@ -280,11 +280,7 @@ pub fn read_listeners(
         if let Some(other) = listeners.iter().find(|other| bind.excludes(&other.bind)) {
             let hint = "give each listener its own port or path";
             let (name, taken) = (&other.name, &other.bind);
-            reader.error(
-                &place,
-                format!("two listeners want {bind}: the one named {name} has {taken}"),
-                hint,
-            );
+            reader.error(&place, format!("two listeners use {bind}: the one named {name} has {taken}"), hint);
         }
         listeners.push(ListenerSettings {
             name,
@@ -304,7 +300,7 @@ pub fn read_listeners(
         {
             // The listeners of this name on other nodes are like this one.
             let problem = format!(
-                "the listener \"{}\" refers clients to others that no client can reach",
+                "the listener \"{}\" would refer clients to addresses that they cannot reach",
                 listener.name
             );
             let hint = "set `advertise` on this listener of each node: \"host:1883\"";
@@ -325,8 +321,7 @@ fn read_advertise(reader: &mut Reader<'_>, section: &mut Section<'_, '_>) -> Opt
         || advertise.contains(|c: char| c.is_whitespace() || c.is_control())
     {
         let full = section.full("advertise");
-        let hint =
-            "give the name or address under which clients reach this listener, and its port: \"host:1883\"";
+        let hint = "give the host and port at which clients reach this listener: \"host:1883\"";
         reader.error(&place, format!("`{full}` is \"{advertise}\", which is not HOST:PORT"), hint);
     }
     Some(advertise)
@@ -346,7 +341,7 @@ fn read_name(
             let full = section.full("name");
             check_name(reader, &place, &full, &name);
             if taken(&name) {
-                let hint = "give each listener its own name; one without takes that of its kind";
+                let hint = "give each listener its own name; the default name is its kind";
                 reader.error(&place, format!("two listeners are named \"{name}\""), hint);
             }
             name
@@ -440,15 +435,15 @@ fn read_tls(
     }
     for key in ["cert_file", "key_file"] {
         if !given.iter().any(|(name, _)| *name == key) {
-            section.missing(reader, key, "TLS needs cert_file and key_file: quorate cert makes them");
+            section.missing(reader, key, "TLS needs cert_file and key_file: quorate cert creates them");
         }
     }
     if (client_certificate == ClientCertificate::Off) != client_ca_file.is_none() {
         let full = section.full("client_ca_file");
         reader.error(
             section.place(),
-            format!("`{full}` and `client_certificate` do not fit together"),
-            "certificates of clients need both: client_ca_file, and client_certificate = \"required\" or \"optional\"",
+            format!("`{full}` and `client_certificate` are inconsistent"),
+            "client certificates need both: client_ca_file, and client_certificate = \"required\" or \"optional\"",
         );
     }
     Some(TlsSettings {
@@ -491,7 +486,7 @@ fn read_proxy(
     if enabled == texts.is_empty() && !(enabled && on_unix) {
         reader.error(
             &place,
-            format!("`{full}` and `proxy_protocol` do not fit together"),
+            format!("`{full}` and `proxy_protocol` are inconsistent"),
             "the PROXY protocol needs both: proxy_protocol = true, and proxy_trusted with the proxies' addresses",
         );
     }
@@ -513,7 +508,8 @@ fn read_principal(
         reader.error(
             &place,
             format!("`{full}` is \"certificate\", but no client has a certificate here"),
-            "ask for one with client_certificate = \"required\", or let a balancer tell its name with proxy_protocol = true",
+            "require one with client_certificate = \"required\", or let a load balancer pass its name with \
+             proxy_protocol = true",
         );
     }
     source

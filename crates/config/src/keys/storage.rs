@@ -63,7 +63,7 @@ pub(crate) fn read_storage(
         reader.error(
             &place,
             "`storage.log_bytes_target` is below four times `storage.segment_bytes`",
-            "raise log_bytes_target or lower segment_bytes: a segment goes only as a whole",
+            "raise log_bytes_target or lower segment_bytes: only whole segments are freed",
         );
     }
     section.finish(reader);

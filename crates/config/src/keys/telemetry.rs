@@ -82,8 +82,8 @@ pub fn read_telemetry(reader: &mut Reader<'_>, mut section: Section<'_, '_>) -> 
         reader.error(
             &place,
             format!("`telemetry.otlp_endpoint` is \"{}\"", text.escape_debug()),
-            "write it like \"http://127.0.0.1:4318\"; only plain HTTP is spoken: run a collector on this machine or in a \
-             network that is trusted",
+            "write it like \"http://127.0.0.1:4318\"; only plain HTTP is supported: run a collector on this \
+             machine or in a trusted network",
         );
     }
     let place = section.place_of("sample_ratio");
@@ -92,7 +92,7 @@ pub fn read_telemetry(reader: &mut Reader<'_>, mut section: Section<'_, '_>) -> 
         reader.error(
             &place,
             "`telemetry.sample_ratio` is above 0, but there is no `telemetry.otlp_endpoint`",
-            "say where traces go, or leave sample_ratio out",
+            "set otlp_endpoint, or leave sample_ratio out",
         );
     }
     section.finish(reader);

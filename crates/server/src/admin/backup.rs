@@ -45,9 +45,9 @@ const PIECES_AHEAD: usize = 4;
 
 /// A backup of the whole cluster, as a stream of bytes.
 #[utoipa::path(post, path = "/v1/backup", responses(
-    (status = 200, description = "A backup file. It is whole only with the frame of its end",
+    (status = 200, description = "A backup file. It is complete only if it has the end frame",
         content_type = "application/octet-stream"),
-    (status = 409, description = "Another backup is being taken, or the level in use knows none", body = ErrorBody),
+    (status = 409, description = "Another backup is running, or the cluster level does not support backups", body = ErrorBody),
     (status = 503, description = "A group did not answer in time", body = ErrorBody)
 ))]
 pub async fn backup(
@@ -57,8 +57,8 @@ pub async fn backup(
     let Ok(alone) = admin.backups.alone.clone().try_lock_owned() else {
         return Err(ApiError::conflict(
             "backup_underway",
-            "this node takes a backup already",
-            "wait for its end",
+            "this node is already taking a backup",
+            "wait for it to finish",
         ));
     };
     let status = admin.ask(|answer| Question::Status { with_hash: false, answer }).await?;
@@ -70,15 +70,16 @@ pub async fn backup(
     }
     // Each step would be waited for.
     if status.lease_left.is_none() {
-        let message = "this node has no quorum, or is not linked to it, and a backup is a thing that a majority agrees on";
-        let hint = "quorate explain node says who is missing; if more than half of the nodes are lost for good, see docs/operations/lost-majority.md";
+        let message = "this node has no quorum, or no link to it, and a backup needs a majority";
+        let hint = "quorate explain node shows which nodes are missing; if more than half of the nodes are lost \
+             permanently, see docs/operations/lost-majority.md";
         return Err(ApiError::unavailable("no_quorum", message, hint));
     }
     let keepers = keepers(&admin, &status).await?;
     let backup = cut(&admin, &keepers).await?;
     let taken_at_unix_ms = unix_ms();
     tracing::info!(backup = %format!("{:016x}", backup.0), "backup: all groups are cut");
-    admin.diagnostics.events.note(&NodeEvent::Backup("A backup of the cluster began.".to_owned()));
+    admin.diagnostics.events.note(&NodeEvent::Backup("A backup of the cluster started.".to_owned()));
     let head = BackupHead {
         backup: format!("{:016x}", backup.0),
         cluster: admin.cluster_name.to_string(),
@@ -122,7 +123,7 @@ async fn keepers(admin: &AdminState, status: &NodeStatus) -> Result<BTreeMap<Gro
             return Err(ApiError::unavailable(
                 "group_unreachable",
                 message,
-                "quorate cluster state shows who is down",
+                "quorate status shows which nodes are down",
             ));
         };
         keepers.insert(group, keeper);
@@ -135,7 +136,11 @@ async fn cut(admin: &AdminState, keepers: &BTreeMap<GroupId, NodeId>) -> Result<
     let mut why = String::new();
     for attempt in 0..BACKUP_TRIES {
         let number: [u8; 8] = random().map_err(|error| {
-            ApiError::unavailable("no_randomness", error.to_string(), "the system has no random numbers")
+            ApiError::unavailable(
+                "no_randomness",
+                error.to_string(),
+                "the system's random number generator failed",
+            )
         })?;
         let backup = BackupId(u64::from_le_bytes(number));
         let ms = BACKUP_HOLD_MS << attempt;
@@ -147,7 +152,7 @@ async fn cut(admin: &AdminState, keepers: &BTreeMap<GroupId, NodeId>) -> Result<
             }
             Err(error) => {
                 why = error.to_string();
-                tracing::warn!(attempt, why, "backup: not all groups were held until all were cut");
+                tracing::warn!(attempt, why, "backup: a group resumed before all groups were cut");
                 // Whoever holds still, lets go: nobody waits for the end of the hold.
                 let _released_or_over = step(admin, keepers, backup, |_| BackupStep::Release).await;
                 // Another one may hold, perhaps one whose node has died: its hold ends by itself.
@@ -158,7 +163,7 @@ async fn cut(admin: &AdminState, keepers: &BTreeMap<GroupId, NodeId>) -> Result<
         }
     }
     let message = format!("the groups could not be cut at one moment in {BACKUP_TRIES} tries: {why}");
-    let hint = "another backup may be underway, or a group has no leader: quorate cluster state";
+    let hint = "another backup may be running, or a group has no leader: see quorate status";
     Err(ApiError::unavailable("backup_failed", message, hint))
 }
 
@@ -213,17 +218,17 @@ impl Writing {
                 let at_s = unix_ms() / 1000;
                 metrics.backup_last_s.set(at_s);
                 if let Err(error) = last::note(self.admin.process.disk.as_ref(), at_s) {
-                    tracing::warn!(%error, "the time of this backup is not remembered over a restart");
+                    tracing::warn!(%error, "cannot save the time of this backup; it will be lost at restart");
                 }
-                tracing::info!(bytes = self.output.bytes, "backup: sent to its end");
+                tracing::info!(bytes = self.output.bytes, "backup: completed");
             }
             Some(error) => {
                 metrics.backups_failed.add(1);
-                tracing::error!(error, "backup: broken off");
+                tracing::error!(error, "backup: failed");
             }
         }
         let said = error.as_ref().map_or("A backup of the cluster was taken.".to_owned(), |error| {
-            format!("A backup of the cluster broke off: {error}")
+            format!("A backup of the cluster failed: {error}")
         });
         self.admin.diagnostics.events.note(&NodeEvent::Backup(said));
         let Output { bytes, bodies, records, .. } = self.output;
@@ -291,8 +296,8 @@ impl Output {
         self.deadline.extend(BACKUP_PIECE_MAX);
         self.bytes += u64::try_from(piece.len()).unwrap_or(u64::MAX);
         let sent = tokio::time::timeout(BACKUP_STALL_MAX, self.sender.send(piece)).await;
-        sent.map_err(|_| format!("whoever takes it took nothing for {} s", BACKUP_STALL_MAX.as_secs()))?
-            .map_err(|_| "whoever takes it has gone".to_owned())
+        sent.map_err(|_| format!("the receiver read nothing for {} s", BACKUP_STALL_MAX.as_secs()))?
+            .map_err(|_| "the receiver disconnected".to_owned())
     }
 
     /// A chunk of a group; whether it is the last one.

@@ -20,8 +20,9 @@ use crate::status::metrics::listeners::PEER;
 
 /// What may be asked for besides.
 #[derive(Debug, Default, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
 pub struct StateQuery {
-    /// With a hash of each group's state; reads all of it.
+    /// Include a hash of each group's state. This reads the entire state.
     #[serde(default)]
     hash: bool,
 }

@@ -76,25 +76,27 @@ fn diagnosis(code: &str, message: String, hint: &str) -> Diagnosis {
 const PEER_CERTIFICATE_DAYS: i64 = 30;
 
 const CERTIFICATE_EXPIRED: &str = "peer_certificate_expired";
-const HINT_CERTIFICATE: &str = "put a new one at the paths of cert_file and key_file in [peer]: it counts within seconds, without a restart. quorate cert node \
-makes one; quorate reload says whether it can be used";
+const HINT_CERTIFICATE: &str = "replace the files at cert_file and key_file in [peer]; the node loads them within seconds, without a \
+     restart. quorate cert node creates a certificate; quorate reload checks it";
 
-const HINT_DOWN: &str = "start it; docs/operations/replace-node.md if it is lost";
+const HINT_DOWN: &str = "start it; if it is lost, see docs/operations/replace-node.md";
 const HINT_SILENT: &str =
-    "start these nodes, or mend the network between this node and them; quorate events tells since when";
-const HINT_LOST: &str = "If so many are lost for good, delete nothing: `quorate rescue` makes a new cluster possible from this node's data folder, \
-see docs/operations/lost-majority.md";
-const HINT_UNLINKED: &str = "they answer, so it is not the network: another process runs as this node, with a copy of its data folder or of its \
-configuration. quorate status, asked of one of them, shows its address. End it; if it is the real one, end this one, empty its folder and let \
-it join under a name of its own";
+    "start these nodes, or repair the network to them; quorate events shows when the links went down";
+const HINT_LOST: &str = "If a majority is permanently lost, delete nothing: `quorate rescue` recovers the state for a new \
+     cluster from this node's data folder, see docs/operations/lost-majority.md";
+const HINT_UNLINKED: &str = "the nodes answer, so the network works: another process runs as this node, with a copy of its data \
+     folder or configuration. Run quorate status against one of them to see its address, and stop it. If \
+     that process is the real node, stop this one instead, empty its folder and let it join under a new \
+     name";
 const HINT_WAIT: &str =
-    "it mends itself within seconds; when it lasts, look at quorate events and at the node's log";
+    "this normally clears within seconds; if it persists, check quorate events and the node's log";
 const HINT_DISK: &str = "look for other load on the disk, and for errors in the kernel's log; quorate_log_sync_seconds has the history";
 
-const HINT_ROOM: &str = "free room on the file system of node.data_dir, or make it larger";
+const HINT_ROOM: &str = "free space on the file system of node.data_dir, or make it larger";
 const HINT_SOFT: &str =
-    "free room on the file system of node.data_dir, or lower storage.disk_soft_bytes and run quorate reload";
-const HINT_MEMORY: &str = "give the node more memory, or let its sessions be emptied: quorate queues shows the longest; see limits.md";
+    "free space on the file system of node.data_dir, or lower storage.disk_soft_bytes and run quorate reload";
+const HINT_MEMORY: &str =
+    "give the node more memory, or empty some queues: quorate queues shows the longest; see docs/limits.md";
 
 /// What keeps the node from being well, most important first.
 pub fn of_node(situation: &Situation<'_>) -> Vec<Diagnosis> {
@@ -102,8 +104,8 @@ pub fn of_node(situation: &Situation<'_>) -> Vec<Diagnosis> {
     // Clauses of readiness that a finding explains.
     let mut explained: BTreeSet<&str> = BTreeSet::new();
     if situation.stopping {
-        let text = "The node was told to stop and lets its clients go.";
-        found.push(diagnosis("stopping", text.to_owned(), "start it again when it has ended"));
+        let text = "The node was told to stop and is disconnecting its clients.";
+        found.push(diagnosis("stopping", text.to_owned(), "start it again after it has exited"));
         explained.extend(["running", "draining"]);
     }
     if let Some((message, remedy)) = &situation.wrong_cluster {
@@ -116,8 +118,7 @@ pub fn of_node(situation: &Situation<'_>) -> Vec<Diagnosis> {
     match situation.status {
         None => {
             let text = "The node's worker does not answer in time.";
-            let hint =
-                "look at GET /livez: when it fails too, the worker is stuck; else it waits for its disk";
+            let hint = "check GET /livez: if that fails too, the worker is stuck; otherwise it is waiting for the disk";
             found.push(diagnosis("worker_silent", text.to_owned(), hint));
             explained.insert("worker");
         }
@@ -148,22 +149,26 @@ pub fn of_node(situation: &Situation<'_>) -> Vec<Diagnosis> {
     for (name, reason) in &situation.closed_listeners {
         let hint =
             "raise the limit in the configuration and send POST /v1/reload, or look at GET /readyz/NAME";
-        found.push(diagnosis("listener_closed", format!("Listener {name} lets nobody in: {reason}."), hint));
+        found.push(diagnosis(
+            "listener_closed",
+            format!("Listener {name} accepts no connections: {reason}."),
+            hint,
+        ));
     }
     found.extend(certificate);
     for stray in &situation.strays {
-        let hint = "quorate explain node, asked of one of those nodes, says how it joins this cluster";
+        let hint = "run quorate explain node against one of those nodes to see how it can join this cluster";
         found.push(diagnosis("nodes_apart", stray.clone(), hint));
     }
     if let Some(fault) = &situation.configuration_fault {
-        let text =
-            format!("The node would not start again with its configuration as it is on disk now: {fault}.");
+        let text = format!("The node would not start again with the configuration now on disk: {fault}.");
         let hint = "correct the file; `quorate config check --config FILE` reads it as the node will";
         found.push(diagnosis("configuration_broken", text, hint));
     }
     if situation.damaged_kept > 0 {
-        let text = "The node's state was damaged once, and it has joined anew; the damaged state is still in the data folder.";
-        let hint = "check the disk; look at the folder damaged-*, then remove it: see docs/operations/replace-node.md";
+        let text = "The node rejoined the cluster after its state was damaged; the damaged state is still in the \
+             data folder.";
+        let hint = "check the disk; inspect the folder damaged-*, then remove it: see docs/operations/replace-node.md";
         found.push(diagnosis("damaged_state_kept", text.to_owned(), hint));
     }
     let (dropped, time) = situation.dropped;
@@ -187,12 +192,13 @@ fn of_certificate(situation: &Situation<'_>) -> Option<Diagnosis> {
     const DAY_S: i64 = 86_400;
     let left_s = situation.peer_certificate_s.filter(|left_s| *left_s < PEER_CERTIFICATE_DAYS * DAY_S)?;
     let (code, text) = if left_s <= 0 {
-        let text = "The certificate of the links between nodes has expired: links that stand go on, and none that breaks comes back.";
+        let text = "The certificate for links between nodes has expired: existing links stay up, but no broken \
+             link comes back.";
         (CERTIFICATE_EXPIRED, text.to_owned())
     } else {
         let days = left_s / DAY_S;
         let text = format!(
-            "The certificate of the links between nodes expires in {days} days: from then on no link that breaks comes back."
+            "The certificate for links between nodes expires in {days} days: after that, no broken link comes back."
         );
         ("peer_certificate_expires", text)
     };
@@ -207,12 +213,16 @@ fn of_duty(status: &NodeStatus, found: &mut Vec<Diagnosis>, explained: &mut BTre
     if let Some(removal) = member.and_then(|member| member.removal.as_ref()) {
         let text = match &removal.successor {
             Some(successor) => {
-                format!("An operator removes this node from the cluster when {} has joined.", successor.as_str())
+                format!("This node will be removed from the cluster when {} has joined.", successor.as_str())
             }
-            None => "An operator removes this node from the cluster: its replicas go to other nodes, its clients have to go, and then it ends.".to_owned(),
+            None => {
+                "An operator is removing this node from the cluster: its replicas move to other nodes, its \
+                 clients are disconnected, and then it exits."
+                    .to_owned()
+            }
         };
         let hint = format!(
-            "quorate cluster members shows how far it is; quorate cluster remove {name} --cancel calls it off"
+            "quorate cluster members shows the progress; quorate cluster remove {name} --cancel cancels the removal"
         );
         found.push(diagnosis("leaving", text, &hint));
         if removal.successor.is_none() {
@@ -222,7 +232,7 @@ fn of_duty(status: &NodeStatus, found: &mut Vec<Diagnosis>, explained: &mut BTre
     match own.map_or(Duty::Full, |own| own.duty) {
         Duty::Full => (),
         Duty::Follow => {
-            let text = "An operator wants this node to lead no group.".to_owned();
+            let text = "An operator has told this node to lead no group.".to_owned();
             let hint = format!("quorate cluster transfer --to {name} lets it lead again");
             found.push(diagnosis("leads_nothing", text, &hint));
         }
@@ -256,14 +266,14 @@ fn of_quorums(
         let groups: Vec<GroupId> = without.iter().map(|group| group.group).collect();
         let code = "no_quorum";
         let mut text = format!(
-            "{} no quorum: there is no link to {silent}. Nothing of theirs is acknowledged.",
+            "{} no quorum: there is no link to {silent}. Writes to such a group are not acknowledged.",
             have(&groups)
         );
         let tried =
             |(_, silent): &(NodeId, Silent)| Some(format!("{} at {}", silent.name, silent.tried.as_ref()?));
         let tried: Vec<String> = situation.silent.iter().filter_map(tried).collect();
         if !tried.is_empty() {
-            text.push_str(&format!(" This node looks for {}.", tried.join("; ")));
+            text.push_str(&format!(" This node is looking for {}.", tried.join("; ")));
         }
         found.push(diagnosis(code, text, &format!("{}. {HINT_LOST}", hint_silent(situation))));
         explained.extend(["lease", "leaders"]);
@@ -302,11 +312,15 @@ fn of_quorums(
         let total: u64 = behind.iter().map(|(_, entries)| entries).sum();
         let groups: Vec<GroupId> = behind.iter().map(|(group, _)| *group).collect();
         let text = format!("{} {total} committed entries that are not applied here yet.", have(&groups));
-        found.push(diagnosis("not_caught_up", text, "wait; quorate status shows whether they become fewer"));
+        found.push(diagnosis(
+            "not_caught_up",
+            text,
+            "wait; quorate status shows whether the backlog is shrinking",
+        ));
         explained.insert("caught_up");
     }
     if let Some(clause) = situation.clauses.iter().find(|clause| clause.name == "votes" && !clause.ok) {
-        let hint = "wait until the replicas are caught up; do not stop another node before";
+        let hint = "wait until the replicas have caught up before you stop another node";
         found.push(diagnosis("not_voting", sentence(&clause.reason), hint));
         explained.insert("votes");
     }
@@ -327,8 +341,9 @@ fn of_placement(situation: &Situation<'_>, status: &NodeStatus, found: &mut Vec<
             silent && ["no_quorum", "peers_unreachable"].contains(&finding.code.as_str())
         });
         let mut down = diagnosis("node_down", format!("Control has declared {name} down."), HINT_DOWN);
-        let missing = (!groups.is_empty())
-            .then(|| format!("{} one replica less until {name} is back", have(&groups).to_ascii_lowercase()));
+        let missing = (!groups.is_empty()).then(|| {
+            format!("{} one replica fewer until {name} is back", have(&groups).to_ascii_lowercase())
+        });
         match cause {
             Some(cause) => cause.consequences.extend(missing),
             None => {
@@ -370,7 +385,7 @@ fn of_replicas(situation: &Situation<'_>, status: &NodeStatus, found: &mut Vec<D
     for (node, lag, groups) in worst {
         let name = name_of(status, node);
         let text = format!("{name} is up to {lag} entries behind in {}.", list(&groups));
-        let hint = "quorate explain node asks that node why; until then the cluster can spare one node less";
+        let hint = "run quorate explain node against that node; until it catches up, the cluster tolerates one failure fewer";
         found.push(diagnosis("replica_behind", text, hint));
     }
 }
@@ -385,21 +400,21 @@ fn lagging(situation: &Situation<'_>, status: &NodeStatus, group: &GroupStatus) 
 
 fn of_disk(situation: &Situation<'_>, found: &mut Vec<Diagnosis>) {
     if situation.disk_full {
-        let text = "The disk is full: nothing is acknowledged until there is room.";
+        let text = "The disk is full: nothing is acknowledged until space is freed.";
         found.push(diagnosis("disk_full", text.to_owned(), HINT_ROOM));
     } else if let Some(shortage) = situation.disk_low {
         let mut finding = diagnosis("disk_low", sentence(&shortage.to_string()), HINT_SOFT);
         finding.consequences = vec![
-            "publishes of MQTT 5 are refused with 0x97 (Quota exceeded)".to_owned(),
-            "publishes of QoS 1 and 2 of MQTT 3 wait without an answer: the protocol has no word for it"
+            "MQTT 5 publishes are refused with 0x97 (Quota exceeded)".to_owned(),
+            "MQTT 3 publishes at QoS 1 and 2 wait without an answer: the protocol cannot refuse them"
                 .to_owned(),
         ];
         found.push(finding);
     } else if let Some(time) = situation.sync_underway.filter(|time| *time >= DISK_SLOW) {
-        let text = format!("An append to the log has not ended for {} ms.", time.as_millis());
+        let text = format!("An append to the log has been pending for {} ms.", time.as_millis());
         found.push(diagnosis("disk_slow", text, HINT_DISK));
     } else if let Some(time) = situation.sync_p99.filter(|time| *time >= DISK_SLOW) {
-        let text = format!("One of a hundred syncs of the log took {} ms or more lately.", time.as_millis());
+        let text = format!("The slowest 1 % of recent log syncs took {} ms or more.", time.as_millis());
         found.push(diagnosis("disk_slow", text, HINT_DISK));
     }
 }
@@ -410,7 +425,7 @@ fn of_memory(situation: &Situation<'_>, found: &mut Vec<Diagnosis>) -> bool {
     let figures = format!("{} of {} MiB of memory are in use", used >> 20, budget >> 20);
     let (code, text) = match pressure {
         Pressure::None => return false,
-        Pressure::High => ("memory_high", format!("{figures}: clients that publish are read slowly.")),
+        Pressure::High => ("memory_high", format!("{figures}: publishers are throttled.")),
         Pressure::Full => ("memory_full", format!("{figures}: clients and messages are refused.")),
     };
     found.push(diagnosis(code, text, HINT_MEMORY));
@@ -435,19 +450,22 @@ pub fn of_group(situation: &Situation<'_>, status: &NodeStatus, group: &GroupSta
         found.push(diagnosis(
             "not_voting",
             text,
-            "wait until it is caught up: it then becomes a voter by itself",
+            "wait until it has caught up: it then becomes a voter automatically",
         ));
     }
     let behind = group.committed.0.saturating_sub(group.applied.0);
     if behind >= REPLICA_BEHIND_ENTRIES {
         let text = format!("This node has {behind} committed entries of group {id} to apply.");
-        found.push(diagnosis("not_caught_up", text, "wait; quorate status shows whether they become fewer"));
+        found.push(diagnosis(
+            "not_caught_up",
+            text,
+            "wait; quorate status shows whether the backlog is shrinking",
+        ));
     }
     for (node, lag) in lagging(situation, status, group) {
-        let snapshot =
-            if group.sent_snapshots.contains(&node) { "; a snapshot is on its way to it" } else { "" };
+        let snapshot = if group.sent_snapshots.contains(&node) { "; it is receiving a snapshot" } else { "" };
         let text = format!("{} is {lag} entries behind{snapshot}.", name_of(status, node));
-        found.push(diagnosis("replica_behind", text, "quorate explain node asks that node why"));
+        found.push(diagnosis("replica_behind", text, "run quorate explain node against that node"));
     }
     let unheard = situation.silent.iter().filter(|(node, _)| group.voters.contains(node));
     for (_, silent) in unheard.filter(|_| group.leader.is_some()) {
@@ -464,10 +482,10 @@ fn role(status: &NodeStatus, group: &GroupStatus) -> Option<Diagnosis> {
     let leader = group.leader?;
     if leader == status.id {
         let text = format!("This node leads group {id}: a quorum elected it in term {term}.");
-        return Some(diagnosis("leads", text, "nothing is to be done"));
+        return Some(diagnosis("leads", text, "no action is needed"));
     }
     let text = format!("{} leads group {id} in term {term}; this node follows.", name_of(status, leader));
-    Some(diagnosis("follows", text, "nothing is to be done: a group has one leader"))
+    Some(diagnosis("follows", text, "no action is needed: a group has one leader"))
 }
 
 /// The group has too few voters that this node has a link to.

@@ -24,7 +24,7 @@ use crate::admin::error::{ApiError, ApiJson, ApiPath};
 use crate::admin::state::AdminState;
 use crate::limits::{TRANSFER_LOOK_EVERY, TRANSFER_TIMEOUT};
 
-/// Whether a node is taken out of service, and what rests on it still.
+/// Whether a node is out of service, and its remaining connections and led groups.
 #[utoipa::path(get, path = "/v1/nodes/{name}/drain", params(("name" = String, Path, description = "Node name")), responses(
     (status = 200, description = "State", body = DrainState),
     (status = 404, description = "No such node", body = ErrorBody),
@@ -55,7 +55,7 @@ pub async fn drain(
     let grace_max = u32::try_from(GRACE_MAX.as_secs()).unwrap_or(u32::MAX);
     if request.grace_s > grace_max {
         let message = format!("`grace_s` is {}, more than {grace_max}", request.grace_s);
-        return Err(ApiError::bad_request("grace_too_long", message, "give a shorter grace"));
+        return Err(ApiError::bad_request("grace_too_long", message, "use a shorter grace period"));
     }
     let status = admin.status().await?;
     let (record, duty) = known(&status, &name)?;
@@ -95,12 +95,12 @@ pub async fn undrain(
     Ok(Json(state_of(&admin, &status, &name, duty)))
 }
 
-/// Moves leadership of all groups away from a node, which leads nothing from then on. Answers when that is so.
+/// Moves all leadership away from a node and keeps it from leading. Responds when the transfer has finished.
 #[utoipa::path(post, path = "/v1/nodes/{name}/transfer", request_body = TransferRequest,
     params(("name" = String, Path, description = "Node name")), responses(
-    (status = 200, description = "It leads nothing, or what it leads still", body = TransferAnswer),
+    (status = 200, description = "The groups that moved, and any that the node still leads", body = TransferAnswer),
     (status = 404, description = "No such node", body = ErrorBody),
-    (status = 409, description = "Nobody else can lead", body = ErrorBody),
+    (status = 409, description = "No other node can lead", body = ErrorBody),
     (status = 503, description = "The cluster did not decide in time", body = ErrorBody)
 ))]
 pub async fn transfer(
@@ -141,11 +141,11 @@ pub async fn transfer(
     }
 }
 
-/// The node may lead groups again.
+/// Allows a node to lead groups again.
 #[utoipa::path(delete, path = "/v1/nodes/{name}/transfer", params(("name" = String, Path, description = "Node name")), responses(
     (status = 200, description = "Done and durable", body = DrainState),
     (status = 404, description = "No such node", body = ErrorBody),
-    (status = 409, description = "The node is taken out of service", body = ErrorBody),
+    (status = 409, description = "The node is out of service", body = ErrorBody),
     (status = 503, description = "The cluster did not decide in time", body = ErrorBody)
 ))]
 pub async fn lead_again(
@@ -155,13 +155,13 @@ pub async fn lead_again(
     let status = admin.status().await?;
     let (_, duty) = known(&status, &name)?;
     if matches!(duty.duty, Duty::Drain { .. }) {
-        let message = format!("node {name} is taken out of service, and so leads nothing");
+        let message = format!("node {name} is out of service, so it cannot lead");
         return Err(ApiError::conflict("draining", message, "put it back: DELETE /v1/nodes/{name}/drain"));
     }
     undrain(State(admin), ApiPath(name)).await
 }
 
-/// The level in use, and what the nodes speak.
+/// The level in use, and the levels that the nodes support.
 #[utoipa::path(get, path = "/v1/cluster/level", responses(
     (status = 200, description = "Level", body = LevelState),
     (status = 503, description = "The node does not answer in time", body = ErrorBody)
@@ -170,7 +170,7 @@ pub async fn level(State(admin): State<AdminState>) -> Result<Json<LevelState>, 
     Ok(Json(level_of(&admin.status().await?)))
 }
 
-/// Puts the highest level into use that all nodes speak. There is no way back to older programs.
+/// Raises the cluster to the highest level that all nodes support. Downgrading is then impossible.
 #[utoipa::path(post, path = "/v1/cluster/finalize", responses(
     (status = 200, description = "Done and durable", body = LevelState),
     (status = 409, description = "There is no such level", body = ErrorBody),
@@ -250,9 +250,7 @@ fn left_group(status: &NodeStatus, group: &GroupStatus) -> LeftGroup {
         None => "no other node can lead it".to_owned(),
         Some(heir) => {
             let name = name_of(status, heir);
-            format!(
-                "{name} is to lead it, and is not caught up or not reached: `quorate explain group` says more"
-            )
+            format!("the next leader, {name}, is behind or unreachable: see `quorate explain group`")
         }
     };
     LeftGroup { group: group.group.0, reason }
@@ -277,14 +275,14 @@ fn level_of(status: &NodeStatus) -> LevelState {
     let highest = staying(status).map(|record| record.level).max().unwrap_or(status.level);
     let mut blockers = Vec::new();
     if highest <= status.level {
-        let message = format!("level {} is the highest that any node speaks", status.level);
+        let message = format!("level {} is the highest that any node supports", status.level);
         let hint = "install a newer version on all nodes first";
         let (code, hint) = ("nothing_newer".to_owned(), hint.to_owned());
         blockers.push(Blocker { code, message, hint });
     } else if common_level(status) <= status.level {
         let older = staying(status).filter(|record| record.level <= status.level);
         let older: Vec<&str> = older.map(|record| record.name.as_str()).collect();
-        let message = format!("not all nodes speak level {highest}: {}", older.join(", "));
+        let message = format!("not all nodes support level {highest}: {}", older.join(", "));
         let hint = "install the newer version there too, or remove them";
         let (code, hint) = ("older_programs".to_owned(), hint.to_owned());
         blockers.push(Blocker { code, message, hint });

@@ -75,7 +75,7 @@ impl From<NoAnswer> for ApiError {
         ApiError::unavailable(
             "node_busy",
             "the node's worker does not answer in time",
-            "ask again; GET /livez says whether the worker is stuck",
+            "retry; GET /livez says whether the worker is stuck",
         )
     }
 }
@@ -108,7 +108,7 @@ impl From<JsonRejection> for ApiError {
             rejection.status(),
             "body_invalid",
             rejection.body_text(),
-            "GET /v1/openapi.json describes the body of each request; one without a wish is {}",
+            "GET /v1/openapi.json describes the body of each request; send {} for the defaults",
         )
     }
 }
@@ -163,7 +163,7 @@ pub async fn no_such_method(request: Request) -> ApiError {
     ApiError::new(
         StatusCode::METHOD_NOT_ALLOWED,
         "method_not_allowed",
-        format!("{} takes no {}", request.uri().path(), request.method()),
+        format!("{} does not support {}", request.uri().path(), request.method()),
         "GET /v1/openapi.json lists the methods of each path",
     )
 }

@@ -15,17 +15,18 @@ use crate::status::events::Noted;
 
 /// Which page.
 #[derive(Debug, Default, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
 pub struct EventsQuery {
-    /// `next` of the page before; from the oldest without it.
+    /// `next` from the previous page; omit to start at the oldest event.
     after: Option<u64>,
-    /// Most events in the answer, up to 1,000; 100 without it.
+    /// Page size, at most 1,000; default 100.
     limit: Option<usize>,
 }
 
-/// The last events of this node, oldest first.
+/// Recent events of this node, oldest first.
 #[utoipa::path(get, path = "/v1/events", params(EventsQuery), responses(
     (status = 200, description = "A page of events", body = EventPage),
-    (status = 400, description = "A parameter is no number", body = ErrorBody)
+    (status = 400, description = "A parameter is not a number", body = ErrorBody)
 ))]
 pub async fn events(
     State(admin): State<AdminState>,

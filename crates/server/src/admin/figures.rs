@@ -14,9 +14,9 @@ use crate::admin::state::AdminState;
 use crate::inbox::question::Question;
 use crate::process::clock::unix_ms;
 
-/// Rates, latencies and what is stored, by node and of all nodes that were heard of lately.
+/// Rates, latencies and stored data, per node and in total, for nodes that reported recently.
 #[utoipa::path(get, path = "/v1/figures", responses(
-    (status = 200, description = "The newest figures", body = FigurePage),
+    (status = 200, description = "The latest figures", body = FigurePage),
     (status = 503, description = "The node does not answer in time", body = ErrorBody)
 ))]
 pub async fn figures(State(admin): State<AdminState>) -> Result<Json<FigurePage>, ApiError> {

@@ -151,9 +151,9 @@ fn check_content_type(headers: &HeaderMap) -> Result<(), ApiError> {
         StatusCode::UNSUPPORTED_MEDIA_TYPE,
         "content_type_not_json",
         format!(
-            "a request that changes something has content type application/json, this one has \"{given}\""
+            "a request that changes state needs content type application/json, but this one has \"{given}\""
         ),
-        "send the header Content-Type: application/json, also without a body",
+        "send the header Content-Type: application/json, even without a body",
     ))
 }
 
@@ -170,8 +170,8 @@ fn check_origin(headers: &HeaderMap, host: &str) -> Result<(), ApiError> {
     Err(ApiError::new(
         StatusCode::FORBIDDEN,
         "origin_foreign",
-        format!("the request comes from a page of {origin}, not of {host}"),
-        "open the dashboard under the address that it asks, or send no Origin",
+        format!("the request comes from a page at {origin}, not at {host}"),
+        "open the dashboard at the address that the request goes to, or send no Origin header",
     ))
 }
 
@@ -183,8 +183,8 @@ fn check_token(tokens: &Tokens, headers: &HeaderMap) -> Result<(), ApiError> {
     });
     let (code, message) = match token {
         Some(token) if tokens.accepts(token) => return Ok(()),
-        Some(_) => ("token_wrong", "the token of the request is none of this node's"),
-        None => ("token_missing", "this node answers requests with a token only"),
+        Some(_) => ("token_wrong", "this node does not accept the request's token"),
+        None => ("token_missing", "this node requires a token"),
     };
     let hint = "send the header Authorization: Bearer TOKEN; the command line has --token-file and QUORATE_ADMIN_TOKEN_FILE";
     Err(ApiError::new(StatusCode::UNAUTHORIZED, code, message, hint))
@@ -195,7 +195,7 @@ fn misdirected(host: &str) -> ApiError {
         StatusCode::MISDIRECTED_REQUEST,
         "host_unknown",
         format!("the request is for the host \"{host}\", which is not a name of this node"),
-        "ask by an address or as localhost, or add the name to admin.host_names",
+        "use an IP address or localhost, or add the name to admin.host_names",
     )
 }
 

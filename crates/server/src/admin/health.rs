@@ -12,24 +12,24 @@ use crate::admin::error::{ApiError, ApiPath, ApiQuery};
 use crate::admin::state::AdminState;
 use crate::inbox::question::Question;
 
-/// Whether the process works at all: 200, or 503 when its worker is stuck.
+/// Liveness: 200, or 503 when the worker is stuck.
 #[utoipa::path(get, path = "/livez", responses(
-    (status = 200, description = "The process works"),
+    (status = 200, description = "The process is live"),
     (status = 503, description = "The worker is stuck")
 ))]
 pub async fn livez(State(state): State<AdminState>) -> Response {
     let Some(silent) = state.health.stuck_for() else { return "ok\n".into_response() };
-    (StatusCode::SERVICE_UNAVAILABLE, format!("the worker began no turn for {} s\n", silent.as_secs()))
+    (StatusCode::SERVICE_UNAVAILABLE, format!("the worker has made no progress for {} s\n", silent.as_secs()))
         .into_response()
 }
 
 /// Whether this node may take traffic, clause by clause: 200 or 503 with the same body.
 #[utoipa::path(get, path = "/readyz", responses(
     (status = 200, description = "Ready", body = Readiness),
-    (status = 404, description = "Leaving, for whoever asked with leaving=404", body = Readiness),
+    (status = 404, description = "The node is leaving, and the request has leaving=404", body = Readiness),
     (status = 503, description = "Not ready: see the clauses", body = Readiness)
-), params(("leaving" = Option<String>, Query, description = "404: answer that, and not 503, when the node is sound and \
-only leaves. A balancer that can tell the two apart sends nobody new and lets the connections be that are there")))]
+), params(("leaving" = Option<String>, Query, description = "Set to 404 to get that status instead of 503 when the node is healthy but leaving. A load balancer \
+     that distinguishes the two can stop sending new clients and keep existing connections")))]
 pub async fn readyz(State(state): State<AdminState>, ApiQuery(asked): ApiQuery<Asked>) -> Response {
     respond(readiness(&state).await, &asked)
 }
@@ -44,7 +44,7 @@ pub struct Asked {
 /// Clauses that fail because the node is told to leave, not because it cannot serve.
 const LEAVING: [&str; 2] = ["draining", "running"];
 
-/// Whether a listener takes connections, and the node traffic: 200 or 503 with the same body.
+/// Whether the node is ready and a listener accepts connections: 200 or 503 with the same body.
 #[utoipa::path(get, path = "/readyz/{listener}", params(
     ("listener" = String, Path, description = "Name of the listener in the configuration")
 ), responses(
@@ -66,7 +66,7 @@ pub async fn readyz_listener(
     let mut all = vec![match listener.is_listening() {
         true => Clause::met("listening"),
         false => match state.health.shut() {
-            Some(shut) => Clause::failed("listening", format!("the listener is shut: {shut}")),
+            Some(shut) => Clause::failed("listening", format!("the listener is closed: {shut}")),
             None => Clause::failed("listening", "the listener is not open"),
         },
     }];

@@ -20,21 +20,21 @@ use crate::disk::founding::{Settings, overflow_name};
 /// Keys of `[limits]` in the configuration that are to change, with values as they are written there.
 type Changes = BTreeMap<String, serde_json::Value>;
 
-/// The limits of each session.
+/// The per-session limits.
 #[utoipa::path(get, path = "/v1/cluster/limits", responses(
-    (status = 200, description = "Limits in force", body = ApiLimits)
+    (status = 200, description = "The current limits", body = ApiLimits)
 ))]
 pub async fn limits(State(admin): State<AdminState>) -> Json<ApiLimits> {
     Json(translate(*admin.client_settings.limits.lock()))
 }
 
-/// Changes limits of each session, in the whole cluster, or with `dry_run` only says what they would be. What queues have beyond them is dropped, and sessions whose time is over by
-/// them end.
+/// Changes the per-session limits across the cluster; `dry_run` only reports the result. Messages beyond the new queue
+/// limits are dropped, and sessions past the new expiry end.
 #[utoipa::path(post, path = "/v1/cluster/limits",
     request_body(content = BTreeMap<String, serde_json::Value>, description = "Keys of [limits] with their new values, as in the configuration, and `dry_run`"),
     responses(
         (status = 200, description = "Done and durable: all limits", body = ApiLimits),
-        (status = 400, description = "No such limit, or not a value for it", body = ErrorBody),
+        (status = 400, description = "Unknown limit, or invalid value", body = ErrorBody),
         (status = 409, description = "The level in use does not support this, or another change came first", body = ErrorBody),
         (status = 503, description = "The cluster did not decide in time", body = ErrorBody)
     )
@@ -50,7 +50,7 @@ pub async fn set_limits(
         return Ok(Json(translate(wanted)));
     }
     admin.operate(Operation::SetLimits { limits: wanted, replaces: in_force }, "cannot_set_limits").await?;
-    tracing::info!(?wanted, "an operator has changed the limits of sessions");
+    tracing::info!(?wanted, "an operator changed the session limits");
     Ok(Json(translate(wanted)))
 }
 
@@ -91,14 +91,14 @@ fn changed(limits: SessionLimits, changes: &Changes) -> Result<SessionLimits, Ap
     let known = keys.keys().copied().collect::<Vec<_>>().join(", ");
     for (key, value) in changes {
         let Some(place) = keys.get_mut(key.as_str()) else {
-            let message = format!("the cluster has no limit {key:?} for its sessions");
+            let message = format!("the cluster has no session limit {key:?}");
             return Err(ApiError::bad_request("unknown_limit", message, format!("the limits are {known}")));
         };
         *place = match value {
             serde_json::Value::String(text) => quoted(text),
             serde_json::Value::Number(number) => number.to_string(),
             _ => {
-                let message = format!("`{key}` is neither a text nor a number");
+                let message = format!("`{key}` is neither a string nor a number");
                 return Err(ApiError::bad_request(
                     "wrong_limit",
                     message,

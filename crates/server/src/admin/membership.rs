@@ -20,7 +20,7 @@ use crate::admin::duty::{known, name_of};
 use crate::admin::error::{ApiError, ApiJson, ApiPath};
 use crate::admin::state::AdminState;
 
-/// Members, their replicas, and what is on the way.
+/// Members, their replicas, and moves in progress.
 #[utoipa::path(get, path = "/v1/cluster/membership", responses(
     (status = 200, description = "Members", body = Membership),
     (status = 503, description = "The node does not answer in time", body = ErrorBody)
@@ -30,12 +30,12 @@ pub async fn membership(State(admin): State<AdminState>) -> Result<Json<Membersh
     Ok(Json(translate(&admin.cluster_name, &status)))
 }
 
-/// Takes a node out of the cluster for good.
+/// Permanently removes a node from the cluster.
 #[utoipa::path(post, path = "/v1/nodes/{name}/remove", request_body = RemoveRequest,
     params(("name" = String, Path, description = "Node name")), responses(
-    (status = 200, description = "Taken on and durable, or the answer of a dry run", body = RemoveAnswer),
+    (status = 200, description = "Accepted and durable, or the result of a dry run", body = RemoveAnswer),
     (status = 404, description = "No such node", body = ErrorBody),
-    (status = 409, description = "Too few nodes would stay", body = ErrorBody),
+    (status = 409, description = "Too few nodes would remain", body = ErrorBody),
     (status = 503, description = "The cluster did not decide in time", body = ErrorBody)
 ))]
 pub async fn remove(
@@ -64,11 +64,11 @@ pub async fn remove(
     Ok(Json(answer))
 }
 
-/// Calls a removal off that is not at its end.
+/// Cancels an unfinished removal.
 #[utoipa::path(delete, path = "/v1/nodes/{name}/remove", params(("name" = String, Path, description = "Node name")), responses(
-    (status = 200, description = "The node stays, and that is durable", body = RemoveAnswer),
+    (status = 200, description = "The removal is durably cancelled", body = RemoveAnswer),
     (status = 404, description = "No such node", body = ErrorBody),
-    (status = 409, description = "The node has left already", body = ErrorBody),
+    (status = 409, description = "The node has already left", body = ErrorBody),
     (status = 503, description = "The cluster did not decide in time", body = ErrorBody)
 ))]
 pub async fn keep(
@@ -86,8 +86,8 @@ pub async fn keep(
 fn successor_name(name: &str) -> Result<Text, ApiError> {
     let text = Text::parse(name).ok();
     text.ok_or_else(|| {
-        let message = format!("`successor` is {name:?}, which is no name of a node");
-        ApiError::bad_request("successor_invalid", message, "use 1 to 63 of a-z, 0-9 and -")
+        let message = format!("`successor` is {name:?}, which is not a valid node name");
+        ApiError::bad_request("successor_invalid", message, "use 1 to 63 characters from a-z, 0-9 and -")
     })
 }
 

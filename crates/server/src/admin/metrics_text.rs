@@ -18,7 +18,7 @@ use crate::inbox::question::Question;
 use crate::status::metrics::Text;
 use crate::status::metrics::catalog::{self, Metric};
 
-/// Counters and figures in the text format of Prometheus.
+/// Metrics in the Prometheus text format.
 #[utoipa::path(get, path = "/metrics", responses((status = 200, description = "Prometheus text", body = String)))]
 pub async fn metrics(State(state): State<AdminState>) -> Response {
     let mut text = Text(state.metrics.render());

@@ -17,9 +17,9 @@ use crate::limits::{LOG_FILTER_BYTES_MAX, LOG_LEVEL_SECONDS_MAX};
 use crate::process::logging::LogLevelError;
 use crate::status::events::NodeEvent;
 
-/// What is logged.
+/// The current log filter.
 #[utoipa::path(get, path = "/v1/log-level", responses(
-    (status = 200, description = "The filter in force", body = LogLevel)
+    (status = 200, description = "The current filter", body = LogLevel)
 ))]
 pub async fn log_level(State(admin): State<AdminState>) -> Json<LogLevel> {
     Json(level(&admin))
@@ -34,10 +34,10 @@ fn level(admin: &AdminState) -> LogLevel {
     }
 }
 
-/// Changes what is logged, for good or for some seconds.
+/// Changes the log filter, optionally for a limited time.
 #[utoipa::path(put, path = "/v1/log-level", request_body = LogLevelChange, responses(
-    (status = 200, description = "The filter in force", body = LogLevel),
-    (status = 400, description = "It is no filter, or for too long", body = ErrorBody),
+    (status = 200, description = "The current filter", body = LogLevel),
+    (status = 400, description = "The filter or the duration is invalid", body = ErrorBody),
     (status = 409, description = "The filter of this process cannot be changed", body = ErrorBody)
 ))]
 pub async fn set_log_level(
@@ -62,33 +62,30 @@ pub async fn set_log_level(
             ApiError::conflict("log_not_ours", error.to_string(), "start the node with quorate serve")
         }
     })?;
-    tracing::info!(
-        filter = change.filter,
-        seconds = change.seconds,
-        "another filter for the log is in force"
-    );
+    tracing::info!(filter = change.filter, seconds = change.seconds, "log filter changed");
     admin.diagnostics.events.note(&NodeEvent::LogLevelChanged(change.filter));
     Ok(Json(level(&admin)))
 }
 
-/// Reads the configuration and the certificates again, as SIGHUP does. All of it must be sound, or nothing changes.
+/// Reloads the configuration and certificates, like SIGHUP. If anything is invalid, nothing changes.
 #[utoipa::path(post, path = "/v1/reload", responses(
-    (status = 200, description = "What counts now, and what needs a restart", body = Reload),
+    (status = 200, description = "The keys that were applied, and those that need a restart", body = Reload),
     (status = 422, description = "The configuration cannot be used; nothing has changed", body = Reload)
 ))]
 pub async fn reload(State(admin): State<AdminState>) -> Result<Response, ApiError> {
     let reloader = admin.reloader.clone();
     // It reads files. Nobody ends it halfway: it runs on even if whoever asked has gone.
     let outcome = tokio::task::spawn_blocking(move || reloader.reload()).await.map_err(|_| {
-        let hint = "look at the node's log, and report this as a defect";
-        ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "reload_failed", "the reload did not end", hint)
+        let hint = "check the node's log, and report this as a bug";
+        ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "reload_failed", "the reload did not finish", hint)
     })?;
     let refused = !outcome.errors.is_empty();
     let error = refused.then(|| ErrorDetail {
         code: "configuration_refused".to_owned(),
         message: outcome.errors.join("; "),
-        hint: "correct it and ask again; `quorate doctor --config FILE` looks at the file and at what it names beforehand"
-            .to_owned(),
+        hint:
+            "correct it and retry; `quorate doctor --config FILE` checks the file and everything it refers to"
+                .to_owned(),
     });
     let body = Reload {
         applied: outcome.applied,

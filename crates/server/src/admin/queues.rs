@@ -18,14 +18,15 @@ use crate::limits::ADMIN_TOP_MAX;
 
 /// How many.
 #[derive(Debug, Default, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
 pub struct TopQuery {
-    /// Most entries in the answer, up to 100; 20 without it.
+    /// Number of entries, at most 100; default 20.
     top: Option<usize>,
-    /// Clients whose identifiers begin with this.
+    /// Only client identifiers with this prefix.
     prefix: Option<String>,
-    /// Those whose oldest message has waited for at least so many seconds.
+    /// Only clients whose oldest message has waited at least this many seconds.
     older_than_s: Option<u64>,
-    /// By what queues are long: messages, or bytes.
+    /// Rank queues by messages or by bytes.
     #[serde(default)]
     by: By,
 }
@@ -100,7 +101,7 @@ pub async fn queues(
     Ok(Json(LongestQueues { queues, incomplete_groups: incomplete, complete: whole }))
 }
 
-/// Connected clients that take or acknowledge too little, those for which most waits first.
+/// Connected clients that read or acknowledge too slowly, largest backlog first.
 #[utoipa::path(get, path = "/v1/slow-consumers", params(TopQuery), responses(
     (status = 200, description = "Consumers", body = SlowConsumers),
     (status = 503, description = "The node does not answer in time", body = ErrorBody)

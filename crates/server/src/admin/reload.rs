@@ -112,11 +112,11 @@ impl Reloader {
         };
         if outcome.errors.is_empty() {
             let (applied, needs_restart) = (outcome.applied.join(" "), outcome.needs_restart.join(" "));
-            tracing::info!(applied, needs_restart, "the configuration was read again");
+            tracing::info!(applied, needs_restart, "the configuration was reloaded");
             self.targets.diagnostics.events.note(&NodeEvent::ConfigurationApplied(outcome.applied.clone()));
         } else {
             for error in &outcome.errors {
-                tracing::warn!(error, "the configuration was read again and refused: nothing has changed");
+                tracing::warn!(error, "the configuration reload was refused: nothing has changed");
             }
             self.targets.diagnostics.events.note(&NodeEvent::ConfigurationRefused(outcome.errors.join("; ")));
         }
@@ -156,7 +156,7 @@ impl Reloader {
             Ok(peer) => peer,
             Err(error) => {
                 self.targets.metrics.certificates_kept.add(1);
-                errors.push(format!("the certificate of the links between nodes, in [peer]: {error}"));
+                errors.push(format!("the certificate for links between nodes, in [peer]: {error}"));
                 None
             }
         };

@@ -23,19 +23,21 @@ use crate::inquiry::message::{Answer, Inquiry, Rows};
 
 /// Which page, and which topics.
 #[derive(Debug, Default, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
 pub struct PageQuery {
-    /// Topic after which to begin; from the first one without it.
+    /// Start after this topic; omit for the first page.
     after: Option<String>,
-    /// Most messages in the answer, up to 1,000; 100 without it.
+    /// Page size, at most 1,000; default 100.
     limit: Option<usize>,
-    /// Topic filter; `#` without it, and topics that begin with `$` are not among those.
+    /// Topic filter. The default, `#`, does not match topics that begin with `$`.
     filter: Option<String>,
-    /// Those published at least so many seconds ago.
+    /// Only messages published at least this many seconds ago.
     older_than_s: Option<u64>,
 }
 
 /// Which message.
 #[derive(Debug, Default, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
 pub struct TopicQuery {
     /// Topic name.
     topic: String,
@@ -44,7 +46,7 @@ pub struct TopicQuery {
 /// Retained messages of the whole cluster in byte order of topics.
 #[utoipa::path(get, path = "/v1/retained", params(PageQuery), responses(
     (status = 200, description = "A page of retained messages", body = RetainedPage),
-    (status = 400, description = "`filter` or `after` is none", body = ErrorBody),
+    (status = 400, description = "`filter` or `after` is invalid", body = ErrorBody),
     (status = 503, description = "The node does not answer in time", body = ErrorBody)
 ))]
 pub async fn list(
@@ -83,21 +85,22 @@ async fn page(admin: &AdminState, query: PageQuery) -> Result<RetainedPage, ApiE
     Ok(RetainedPage { messages: rows, next: resume, incomplete_groups: incomplete })
 }
 
-/// Deletes the retained messages of one page, as `DELETE /v1/retained/message` does: those that `GET` lists with the same parameters.
+/// Deletes the page of retained messages that `GET` lists with the same parameters, each as in `DELETE
+/// /v1/retained/message`.
 #[utoipa::path(delete, path = "/v1/retained", params(PageQuery), responses(
-    (status = 200, description = "They are deleted; go on with `next` until it is null", body = RetainedDeletedPage),
-    (status = 400, description = "`filter` is missing or none, or `after` is none", body = ErrorBody),
-    (status = 503, description = "It is not known to be durable in time; it may still happen", body = ErrorBody)
+    (status = 200, description = "The messages are deleted; continue with `next` until it is null", body = RetainedDeletedPage),
+    (status = 400, description = "`filter` is missing or invalid, or `after` is invalid", body = ErrorBody),
+    (status = 503, description = "The deletion was not confirmed in time; it may still take effect", body = ErrorBody)
 ))]
 pub async fn delete_page(
     State(admin): State<AdminState>,
     ApiQuery(query): ApiQuery<PageQuery>,
 ) -> Result<Json<RetainedDeletedPage>, ApiError> {
     if query.filter.is_none() {
-        let hint = "give a filter; # chooses all";
+        let hint = "give a filter; # selects all";
         return Err(ApiError::bad_request(
             "nothing_chosen",
-            "it does not say which messages are to go",
+            "the request does not say which messages to delete",
             hint,
         ));
     }
@@ -105,14 +108,14 @@ pub async fn delete_page(
     let topics = messages.iter().map(|message| parse_topic("topic", &message.topic));
     let operations = topics.map(|topic| topic.map(Operation::DeleteRetained));
     let deleted = operate_all(&admin, operations.collect::<Result<_, _>>()?).await?;
-    tracing::info!(deleted, "retained messages deleted for an operator");
+    tracing::info!(deleted, "retained messages deleted by an operator");
     Ok(Json(RetainedDeletedPage { deleted, next, incomplete_groups }))
 }
 
 /// The retained message of a topic, with its payload.
 #[utoipa::path(get, path = "/v1/retained/message", params(TopicQuery), responses(
     (status = 200, description = "The message", body = RetainedMessage),
-    (status = 400, description = "`topic` is no topic name", body = ErrorBody),
+    (status = 400, description = "`topic` is not a valid topic name", body = ErrorBody),
     (status = 404, description = "The topic has no retained message", body = ErrorBody),
     (status = 503, description = "No node with a replica of the topic's partition answers", body = ErrorBody)
 ))]
@@ -131,12 +134,11 @@ pub async fn message(
     }
 }
 
-/// Deletes the retained message of a topic. No subscriber is sent anything; who subscribes from now on gets none. Answered
-/// when that is durable.
+/// Deletes the retained message of a topic, without notifying subscribers. Responds when the deletion is durable.
 #[utoipa::path(delete, path = "/v1/retained/message", params(TopicQuery), responses(
-    (status = 200, description = "The topic has no retained message any more", body = RetainedDeleted),
-    (status = 400, description = "`topic` is no topic name", body = ErrorBody),
-    (status = 503, description = "It is not known to be durable in time; it may still happen", body = ErrorBody)
+    (status = 200, description = "The topic no longer has a retained message", body = RetainedDeleted),
+    (status = 400, description = "`topic` is not a valid topic name", body = ErrorBody),
+    (status = 503, description = "The deletion was not confirmed in time; it may still take effect", body = ErrorBody)
 ))]
 pub async fn delete(
     State(admin): State<AdminState>,
@@ -146,7 +148,7 @@ pub async fn delete(
     let existed = find(&admin, &topic).await?.is_some();
     let group = home(&admin, &topic);
     operate(&admin, Operation::DeleteRetained(topic), group).await?;
-    tracing::info!(group = group.0, existed, "retained message deleted for an operator");
+    tracing::info!(group = group.0, existed, "retained message deleted by an operator");
     Ok(Json(RetainedDeleted { topic: query.topic, existed }))
 }
 
@@ -170,8 +172,8 @@ pub fn parse_filter(parameter: &str, text: &str) -> Result<TopicFilter, ApiError
     parsed.ok_or_else(|| {
         ApiError::bad_request(
             "filter_invalid",
-            format!("{parameter}: {text:?} is no topic filter"),
-            "levels are separated by /; + stands for one level, # at the end for all below",
+            format!("{parameter}: {text:?} is not a valid topic filter"),
+            "levels are separated by /; + matches one level, and a final # matches all remaining levels",
         )
     })
 }
@@ -182,8 +184,8 @@ pub fn parse_topic(parameter: &str, text: &str) -> Result<TopicName, ApiError> {
     parsed.ok_or_else(|| {
         ApiError::bad_request(
             "topic_invalid",
-            format!("{parameter}: {text:?} is no topic name"),
-            "a topic name is not empty and has no + and #",
+            format!("{parameter}: {text:?} is not a valid topic name"),
+            "a topic name must not be empty or contain + or #",
         )
     })
 }

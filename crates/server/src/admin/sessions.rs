@@ -31,20 +31,21 @@ use crate::limits::{ADMIN_PAGE_ROWS, ADMIN_PAGE_ROWS_MAX};
 
 /// Which page, and which sessions.
 #[derive(Debug, Default, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
 pub struct PageQuery {
-    /// Client identifier after which to begin; from the first one without it.
+    /// Start after this client identifier; omit for the first page.
     after: Option<String>,
-    /// Most sessions in the answer, up to 1,000; 100 without it.
+    /// Page size, at most 1,000; default 100.
     limit: Option<usize>,
-    /// Client identifiers that begin with this.
+    /// Only client identifiers with this prefix.
     prefix: Option<String>,
-    /// Those with a connection, or those without.
+    /// Only connected sessions (true), or only offline ones (false).
     online: Option<bool>,
-    /// Those with at least so many queued messages.
+    /// Only sessions with at least this many queued messages.
     min_queued: Option<u64>,
-    /// Those with a connection on the node of this name.
+    /// Only sessions connected to the node with this name.
     node: Option<String>,
-    /// Those without a connection for at least so many seconds.
+    /// Only sessions that have been offline for at least this many seconds.
     offline_for_s: Option<u64>,
 }
 
@@ -108,28 +109,29 @@ async fn page(admin: &AdminState, query: PageQuery) -> Result<SessionPage, ApiEr
     })
 }
 
-/// Ends the sessions of one page for good, as `DELETE /v1/sessions/{client_id}` does: those that `GET` lists with the same parameters.
+/// Deletes the page of sessions that `GET` lists with the same parameters, each as in `DELETE
+/// /v1/sessions/{client_id}`.
 #[utoipa::path(delete, path = "/v1/sessions", params(PageQuery), responses(
-    (status = 200, description = "They have ended; go on with `next` until it is null", body = PurgedPage),
-    (status = 400, description = "Nothing says which sessions, or there is no such node", body = ErrorBody),
-    (status = 503, description = "It is not known to be durable in time; it may still happen", body = ErrorBody)
+    (status = 200, description = "The sessions have ended; continue with `next` until it is null", body = PurgedPage),
+    (status = 400, description = "No parameter selects sessions, or there is no such node", body = ErrorBody),
+    (status = 503, description = "The deletion was not confirmed in time; it may still take effect", body = ErrorBody)
 ))]
 pub async fn purge_page(
     State(admin): State<AdminState>,
     ApiQuery(query): ApiQuery<PageQuery>,
 ) -> Result<Json<PurgedPage>, ApiError> {
     if !query.chooses() {
-        let hint = "give at least one of prefix, online, min_queued, node and offline_for_s; an empty prefix chooses all";
+        let hint = "give at least one of prefix, online, min_queued, node and offline_for_s; an empty prefix selects all";
         return Err(ApiError::bad_request(
             "nothing_chosen",
-            "it does not say which sessions are to end",
+            "the request does not say which sessions to end",
             hint,
         ));
     }
     let SessionPage { sessions, next, missing_partitions, .. } = page(&admin, query).await?;
     let client_ids = sessions.iter().filter_map(|session| Text::parse(&session.client_id).ok());
     let ended = operate_all(&admin, client_ids.map(Operation::Purge).collect()).await?;
-    tracing::info!(ended, "sessions ended for an operator");
+    tracing::info!(ended, "sessions ended by an operator");
     Ok(Json(PurgedPage { ended, next, missing_partitions }))
 }
 
@@ -157,8 +159,8 @@ fn not_done(error: OperationError) -> ApiError {
         ),
         OperationError::Undecided => ApiError::unavailable(
             "operation_unconfirmed",
-            "not all of it is known to be done; it may still happen",
-            "do it again: what is done is not done twice",
+            "part of the operation is unconfirmed; it may still take effect",
+            "retry: completed work is not repeated",
         ),
         OperationError::Busy => ApiError::unavailable(
             "node_busy",
@@ -182,13 +184,13 @@ fn unknown_node(name: &str) -> ApiError {
     )
 }
 
-/// One session: who holds it, what waits for it, and why the client gets nothing, if so.
+/// One session: its connection, its backlog, and anything that blocks delivery.
 #[utoipa::path(get, path = "/v1/sessions/{client_id}", params(
     ("client_id" = String, Path, description = "Client identifier, percent-encoded")
 ), responses(
-    (status = 200, description = "What a replica of the home partition says; that on this node, if there is one",
+    (status = 200, description = "The session, read from a replica of its home partition (the local one, if there is one)",
         body = SessionExplanation),
-    (status = 307, description = "No replica here, and none of the nodes with one answers: ask that in Location"),
+    (status = 307, description = "This node has no replica, and no node with one answers: retry at Location"),
     (status = 503, description = "The node does not answer in time, or no node with a replica is known",
         body = ErrorBody)
 ))]
@@ -226,11 +228,11 @@ async fn with_ends(context: &InquiryContext, mut explanation: SessionExplanation
     explanation
 }
 
-/// Closes the connection that holds a session, with DISCONNECT 0x98 (Administrative action) for MQTT 5. The session stays
-/// as it does when a client goes without a word: its will is published, and it ends when its expiry says so.
+/// Closes the connection that holds a session, with DISCONNECT 0x98 (Administrative action) for MQTT 5. The session
+/// behaves as after a lost connection: its will is published, and it ends when it expires.
 #[utoipa::path(post, path = "/v1/sessions/{client_id}/kick", params(
     ("client_id" = String, Path, description = "Client identifier, percent-encoded")
-), request_body(content = KickRequest, description = "What the client is told"), responses(
+), request_body(content = KickRequest, description = "The reason sent to the client"), responses(
     (status = 200, description = "The connection is being closed, or there was none", body = Kicked),
     (status = 404, description = "The client identifier has no session", body = ErrorBody),
     (status = 503, description = "The home partition has no leader, or the connection's node does not answer",
@@ -251,14 +253,14 @@ pub async fn kick(
     let node = places.name(NodeId(owner.0));
     match close(&admin, owner).await {
         Some(true) => {
-            tracing::info!(node, "connection closed for an operator");
+            tracing::info!(node, "connection closed by an operator");
             Ok(Json(Kicked { client_id, kicked: true, node: Some(node) }))
         }
         Some(false) => Ok(Json(Kicked { client_id, kicked: false, node: None })),
         None => Err(ApiError::unavailable(
             "node_unreachable",
             format!("{node}, which has the connection of {client_id:?}, does not answer"),
-            "ask again; when the node is lost, its connections end with its lease, within a second",
+            "retry; if the node is lost, its connections end with its lease, within a second",
         )),
     }
 }
@@ -292,25 +294,29 @@ fn no_session(client_id: &str) -> ApiError {
     ApiError::not_found(
         "session_not_found",
         format!("client identifier {client_id:?} has no session"),
-        "`quorate sessions list --prefix TEXT` lists those that begin with a text",
+        "`quorate sessions list --prefix TEXT` lists sessions by prefix",
     )
 }
 
-/// Ends a session for good: its queue, subscriptions and unacknowledged messages are gone, its connection is closed, its will
-/// is published as at every end of a session [MQTT-3.1.2-8]. Answered when that is durable.
+/// Deletes a session with its queue, subscriptions and unacknowledged messages, and closes its connection. Its will is
+/// published, as at the end of any session [MQTT-3.1.2-8]. Responds when the deletion is durable.
 #[utoipa::path(delete, path = "/v1/sessions/{client_id}", params(
     ("client_id" = String, Path, description = "Client identifier, percent-encoded")
 ), responses(
-    (status = 200, description = "There is no such session any more", body = Purged),
-    (status = 503, description = "It is not known to be durable in time; it may still happen", body = ErrorBody)
+    (status = 200, description = "The session no longer exists", body = Purged),
+    (status = 503, description = "The deletion was not confirmed in time; it may still take effect", body = ErrorBody)
 ))]
 pub async fn purge(
     State(admin): State<AdminState>,
     ApiPath(client_id): ApiPath<String>,
 ) -> Result<Json<Purged>, ApiError> {
     let parsed = Text::parse(&client_id).map_err(|_| {
-        let message = format!("{client_id:?} is no client identifier");
-        ApiError::bad_request("client_id_invalid", message, "it has at most 65,535 bytes and no U+0000")
+        let message = format!("{client_id:?} is not a valid client identifier");
+        ApiError::bad_request(
+            "client_id_invalid",
+            message,
+            "a client identifier has at most 65,535 bytes and no U+0000",
+        )
     })?;
     let group = home_partition(&client_id, admin.router.partitions);
     // Whether it can be found changes nothing: the partition has the connection closed too, and says whether there was one.
@@ -320,7 +326,7 @@ pub async fn purge(
         // What the partition's leader said to the connection's node may be lost with their link.
         close(&admin, owner).await;
     }
-    tracing::info!(group = group.0, existed, "session ended for an operator");
+    tracing::info!(group = group.0, existed, "session ended by an operator");
     Ok(Json(Purged { client_id, existed }))
 }
 
@@ -336,8 +342,8 @@ pub async fn operate(admin: &AdminState, operation: Operation, group: GroupId) -
         )),
         Err(error @ OperationError::Undecided) => Err(ApiError::unavailable(
             "operation_unconfirmed",
-            format!("operation on group {group}: {error}; it may still happen"),
-            "look whether it has; doing it again does no harm",
+            format!("operation on group {group}: {error}; it may still take effect"),
+            "check whether it took effect; retrying is safe",
         )),
         Err(error @ OperationError::Busy) => Err(ApiError::unavailable(
             "node_busy",
@@ -360,7 +366,7 @@ fn elsewhere(status: &NodeStatus, client_id: &str, view: &SessionView) -> Respon
         }
         None => {
             let message = format!("no node with a replica of partition {} is known here", view.partition);
-            let hint = "ask again, or ask another node: GET /v1/cluster/state names them";
+            let hint = "retry, or ask another node: GET /v1/cluster/state names them";
             ApiError::unavailable("replica_unknown", message, hint).into_response()
         }
     }

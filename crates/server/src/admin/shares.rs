@@ -18,8 +18,9 @@ use crate::inbox::question::Question;
 
 /// Which page is asked for.
 #[derive(Debug, Default, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
 pub struct SharesQuery {
-    /// The last filter of the page before.
+    /// The last filter of the previous page.
     after: Option<String>,
     /// Groups in the page, at most 100.
     limit: Option<u16>,
@@ -28,7 +29,7 @@ pub struct SharesQuery {
 /// Share groups with members of QoS 1 or 2.
 #[utoipa::path(get, path = "/v1/shares", params(SharesQuery), responses(
     (status = 200, description = "A page of share groups", body = SharePage),
-    (status = 400, description = "`after` is no topic filter", body = ErrorBody),
+    (status = 400, description = "`after` is not a valid topic filter", body = ErrorBody),
     (status = 503, description = "The node does not answer in time", body = ErrorBody)
 ))]
 pub async fn shares(
@@ -38,8 +39,12 @@ pub async fn shares(
     let parse = |text: &String| Text::parse(text).ok().and_then(|text| TopicFilter::new(text).ok());
     let after = match query.after.as_ref().map(|text| (text, parse(text))) {
         Some((text, None)) => {
-            let message = format!("`after` is {text:?}, which is no topic filter");
-            return Err(ApiError::bad_request("filter_invalid", message, "give `next` of the page before"));
+            let message = format!("`after` is {text:?}, which is not a valid topic filter");
+            return Err(ApiError::bad_request(
+                "filter_invalid",
+                message,
+                "pass `next` from the previous page",
+            ));
         }
         Some((_, known)) => known,
         None => None,

@@ -74,6 +74,6 @@ async fn readyz(State(waiting): State<Arc<StartupStatus>>) -> Response {
 }
 
 async fn not_started(State(waiting): State<Arc<StartupStatus>>) -> ApiError {
-    let hint = "start the nodes that it waits for; `quorate doctor --config FILE` says which cannot be reached, and why";
+    let hint = "start the nodes that it is waiting for; `quorate doctor --config FILE` says which cannot be reached, and why";
     ApiError::unavailable("starting", waiting.sentence(), hint)
 }

@@ -68,7 +68,7 @@ pub struct AdminState {
     pub zone: Arc<str>,
     /// Where figures of the process are read.
     pub process: ProcessFigures,
-    /// What is logged.
+    /// The current log filter.
     pub log: Arc<LogLevel>,
     /// Reads the configuration again.
     pub reloader: Arc<Reloader>,
@@ -93,7 +93,7 @@ impl AdminState {
             OperationError::Undecided | OperationError::Busy => ApiError::unavailable(
                 "undecided",
                 error.to_string(),
-                "see whether it has changed, then ask again: asking twice does no harm",
+                "check whether the change took effect, then retry: repeating the request is safe",
             ),
         })
     }

@@ -27,23 +27,24 @@ use crate::inquiry::message::{
 
 /// Which page, and which subscriptions.
 #[derive(Debug, Default, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
 pub struct PageQuery {
-    /// `next` of the page before; from the beginning without it.
+    /// `next` from the previous page; omit for the first page.
     after: Option<String>,
-    /// Most subscriptions in the answer, up to 1,000; 100 without it.
+    /// Page size, at most 1,000; default 100.
     limit: Option<usize>,
-    /// Of this client identifier.
+    /// Only subscriptions of this client identifier.
     client_id: Option<String>,
-    /// With this topic filter, letter by letter.
+    /// Only subscriptions with exactly this topic filter.
     filter: Option<String>,
-    /// That receive what is published to this topic.
+    /// Only subscriptions that match this topic name.
     matches: Option<String>,
 }
 
 /// Subscriptions of the whole cluster, by client identifier and filter.
 #[utoipa::path(get, path = "/v1/subscriptions", params(PageQuery), responses(
     (status = 200, description = "A page of subscriptions", body = SubscriptionPage),
-    (status = 400, description = "`after`, `filter` or `matches` is none", body = ErrorBody),
+    (status = 400, description = "`after`, `filter` or `matches` is invalid", body = ErrorBody),
     (status = 503, description = "The node does not answer in time", body = ErrorBody)
 ))]
 pub async fn list(
@@ -251,8 +252,8 @@ fn parse_cursor(text: &str) -> Result<SubscriptionPlace, ApiError> {
     read().ok_or_else(|| {
         ApiError::bad_request(
             "cursor_invalid",
-            format!("after: {text:?} is no place in this list"),
-            "give `next` of the page before",
+            format!("after: {text:?} is not a position in this list"),
+            "pass `next` from the previous page",
         )
     })
 }

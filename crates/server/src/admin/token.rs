@@ -14,7 +14,7 @@ use crate::limits::{ADMIN_TOKEN_BYTES_MIN, ADMIN_TOKEN_FILE_BYTES_MAX, ADMIN_TOK
 
 /// Why a file of tokens cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("read the tokens of the admin listener from {file}: {problem}")]
+#[error("read the admin tokens from {file}: {problem}")]
 pub struct TokenError {
     file: PathBuf,
     problem: String,
@@ -44,7 +44,7 @@ impl Tokens {
         match read(&self.file) {
             Ok(tokens) => {
                 if tokens != state.tokens {
-                    tracing::info!(file = %self.file.display(), "new tokens of the admin listener are in force");
+                    tracing::info!(file = %self.file.display(), "new admin tokens are in force");
                 }
                 *state = State { tokens, failed: None };
             }
@@ -79,7 +79,7 @@ fn read(file: &Path) -> Result<Vec<String>, TokenError> {
         text.lines().map(str::trim).filter(|line| !line.is_empty()).map(str::to_owned).collect();
     if tokens.is_empty() || tokens.len() > ADMIN_TOKENS_MAX {
         return Err(failed(format!(
-            "it has {} tokens; write 1 to {ADMIN_TOKENS_MAX}, one a line",
+            "it has {} tokens; write 1 to {ADMIN_TOKENS_MAX}, one per line",
             tokens.len()
         )));
     }
@@ -88,7 +88,8 @@ fn read(file: &Path) -> Result<Vec<String>, TokenError> {
     };
     if !tokens.iter().all(sound) {
         return Err(failed(format!(
-            "a token has at least {ADMIN_TOKEN_BYTES_MIN} visible ASCII characters; openssl rand -hex 32 makes one"
+            "a token needs at least {ADMIN_TOKEN_BYTES_MIN} visible ASCII characters; openssl rand -hex 32 \
+             generates one"
         )));
     }
     Ok(tokens)

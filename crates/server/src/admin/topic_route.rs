@@ -16,23 +16,24 @@ use crate::admin::state::AdminState;
 
 /// Which topic.
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
 pub struct RouteQuery {
     /// Topic name, without wildcards.
     topic: String,
 }
 
-/// Who would receive a message that a client of this node publishes to a topic.
+/// The recipients of a message that a client of this node would publish to a topic.
 #[utoipa::path(get, path = "/v1/route", tag = "route", params(RouteQuery), responses(
-    (status = 200, description = "Where it goes", body = RouteExplanation),
-    (status = 400, description = "It is no topic name", body = ErrorBody)
+    (status = 200, description = "The recipients of a message on this topic", body = RouteExplanation),
+    (status = 400, description = "`topic` is not a valid topic name", body = ErrorBody)
 ))]
 pub async fn route(
     State(admin): State<AdminState>,
     ApiQuery(query): ApiQuery<RouteQuery>,
 ) -> Result<Json<RouteExplanation>, ApiError> {
     let Some(topic) = Text::parse(&query.topic).ok().and_then(|text| TopicName::new(text).ok()) else {
-        let message = format!("`topic` is {:?}, which is no topic name", query.topic);
-        let hint = "give the name that is published to, without + and #";
+        let message = format!("`topic` is {:?}, which is not a valid topic name", query.topic);
+        let hint = "give the topic that clients publish to, without + or #";
         return Err(ApiError::bad_request("topic_invalid", message, hint));
     };
     let found = admin.router.routing.read().matches(topic.as_str());
@@ -65,7 +66,7 @@ fn findings(explanation: &RouteExplanation, found: &RouteMatch, read_only: bool)
         });
     };
     if read_only {
-        let text = "Clients may not publish to this topic: the broker does.".to_owned();
+        let text = "Clients may not publish to this topic: only the broker does.".to_owned();
         add("read_only_topic", text, "publish to a topic that does not begin with $SYS/");
         return findings;
     }
@@ -75,11 +76,11 @@ fn findings(explanation: &RouteExplanation, found: &RouteMatch, read_only: bool)
             "QoS 1 and 2 are stored in partitions {}: durable sessions or share groups there match.",
             partitions.join(", ")
         );
-        add("stored", text, "quorate explain session CLIENT_ID tells of one of them");
+        add("stored", text, "quorate explain session CLIENT_ID shows one session");
     }
     if explanation.connections > 0 {
         let text = format!(
-            "{} connections of {} have a subscription that matches.",
+            "{} connections on {} have a matching subscription.",
             explanation.connections, explanation.node
         );
         add("connections", text, "quorate trace topic shows deliveries as they happen");
@@ -87,7 +88,7 @@ fn findings(explanation: &RouteExplanation, found: &RouteMatch, read_only: bool)
     let others: Vec<&str> =
         explanation.nodes.iter().chain(&explanation.nodes_qos0).map(String::as_str).collect();
     if !others.is_empty() {
-        let text = format!("Connections of {} have a subscription that matches.", others.join(", "));
+        let text = format!("Connections on {} have a matching subscription.", others.join(", "));
         add("other_nodes", text, "ask these nodes for the number of connections");
     }
     if !explanation.shares.is_empty() {
@@ -100,9 +101,10 @@ fn findings(explanation: &RouteExplanation, found: &RouteMatch, read_only: bool)
         findings.push(Diagnosis {
             code: "no_receivers".to_owned(),
             message: text,
-            hint: "compare the topic with the filters of the clients, letter by letter; a filter that begins with + or # \
-                   matches no topic that begins with $"
-                .to_owned(),
+            hint:
+                "compare the topic with the clients' filters, character by character; a filter that begins \
+                 with + or # matches no topic that begins with $"
+                    .to_owned(),
             ..Diagnosis::default()
         });
     }

@@ -33,6 +33,7 @@ const LINES_AT_ONCE: usize = 64;
 
 /// Where to wait.
 #[derive(Debug, Default, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
 pub struct TraceQuery {
     /// Wait on this node, wherever the client is connected; as `here` in the body.
     #[serde(default)]
@@ -41,11 +42,11 @@ pub struct TraceQuery {
 
 /// A live log of the packets of one client, or of the messages of a topic filter, as they go through this node.
 #[utoipa::path(post, path = "/v1/trace", params(TraceQuery), request_body = TraceRequest, responses(
-    (status = 200, description = "Lines of JSON, each a packet; the last one says why it ends",
+    (status = 200, description = "JSON lines, one per packet; the last line says why the trace ended",
         content_type = "application/x-ndjson", body = TraceLine),
     (status = 307, description = "The client is connected to the node in Location", body = ErrorBody),
-    (status = 400, description = "No subject, or two, or a limit is exceeded", body = ErrorBody),
-    (status = 429, description = "As many traces run as may", body = ErrorBody),
+    (status = 400, description = "The request needs exactly one of `client_id` and `filter`, or exceeds a limit", body = ErrorBody),
+    (status = 429, description = "Too many traces are running", body = ErrorBody),
     (status = 503, description = "The node does not answer in time", body = ErrorBody)
 ))]
 pub async fn trace(
@@ -67,11 +68,11 @@ pub async fn trace(
     };
     let handle =
         admin.diagnostics.packet_traces.begin(wanted.subject, wanted.payload_bytes_max).map_err(|_| {
-            let message = format!("{TRACES_MAX} traces run on this node, as many as may");
-            ApiError::new(StatusCode::TOO_MANY_REQUESTS, "traces_full", message, "end one of them")
+            let message = format!("the limit of {TRACES_MAX} traces on this node is reached");
+            ApiError::new(StatusCode::TOO_MANY_REQUESTS, "traces_full", message, "stop one of them")
         })?;
-    admin.diagnostics.events.note(&NodeEvent::Trace(format!("A trace of {what} began.")));
-    tracing::info!(seconds = wanted.time.as_secs(), "a trace began");
+    admin.diagnostics.events.note(&NodeEvent::Trace(format!("A trace of {what} started.")));
+    tracing::info!(seconds = wanted.time.as_secs(), "trace started");
     let ends_at = Instant::now() + wanted.time;
     deadline.extend(wanted.time);
     let reader = Reader {
@@ -103,14 +104,14 @@ impl Wanted {
             (None, Some(text)) => {
                 let filter = Text::parse(text).ok().and_then(|text| TopicFilter::new(text).ok());
                 let Some(filter) = filter.filter(|filter| !filter.is_shared()) else {
-                    let message = format!("{text:?} is no topic filter of messages");
+                    let message = format!("{text:?} is not a topic filter that can be traced");
                     let hint = "write it as for SUBSCRIBE, without $share";
                     return Err(ApiError::bad_request("filter_invalid", message, hint));
                 };
                 Subject::Filter(filter)
             }
             _ => {
-                let message = "a trace is of one client or of one topic filter";
+                let message = "a trace needs either one client or one topic filter";
                 return Err(ApiError::bad_request("subject_invalid", message, hint));
             }
         };
@@ -123,7 +124,7 @@ impl Wanted {
         ] {
             if !(min..=max).contains(&value) {
                 let message = format!("`{name}` is {value}, outside {min} to {max}");
-                return Err(ApiError::bad_request("limit_exceeded", message, "choose a value within"));
+                return Err(ApiError::bad_request("limit_exceeded", message, "choose a value in that range"));
             }
         }
         let time = Duration::from_secs(seconds);

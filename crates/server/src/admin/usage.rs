@@ -19,10 +19,11 @@ use crate::limits::ADMIN_TOP_MAX;
 
 /// How many, and how deep.
 #[derive(Debug, Default, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
 pub struct UsageQuery {
-    /// Most entries in the answer, up to 100; 20 without it.
+    /// Number of entries, at most 100; default 20.
     top: Option<usize>,
-    /// Levels of the topics that are told apart, up to 8; 1 without it. Only for retained messages.
+    /// Number of topic levels to group by, at most 8; default 1. Only for retained messages.
     levels: Option<usize>,
 }
 
@@ -38,7 +39,7 @@ impl UsageQuery {
     }
 }
 
-/// Clients that publish most, by what they send within the second in which the answer is made.
+/// The busiest publishers, sampled for one second.
 #[utoipa::path(get, path = "/v1/publishers", params(UsageQuery), responses(
     (status = 200, description = "Publishers", body = Publishers),
     (status = 503, description = "The node does not answer in time", body = ErrorBody)
@@ -70,9 +71,9 @@ pub async fn publishers(
     Ok(Json(Publishers { publishers, complete: complete && all_named }))
 }
 
-/// What is retained, by the first levels of the topics.
+/// Retained messages, grouped by topic prefix.
 #[utoipa::path(get, path = "/v1/retained/usage", params(UsageQuery), responses(
-    (status = 200, description = "Beginnings of topics", body = RetainedUsage),
+    (status = 200, description = "Usage by topic prefix", body = RetainedUsage),
     (status = 503, description = "The node does not answer in time", body = ErrorBody)
 ))]
 pub async fn retained(

@@ -17,7 +17,7 @@ use crate::admin::state::AdminState;
 use crate::inbox::question::{Question, look};
 use crate::status::metrics::listeners::PEER;
 
-/// What is wrong with this node, and what to do about it.
+/// This node's problems, with suggested actions.
 #[utoipa::path(get, path = "/v1/why", responses((status = 200, description = "The findings", body = Why)))]
 pub async fn why(State(admin): State<AdminState>) -> Json<Why> {
     let status = admin.ask(|answer| Question::Status { with_hash: false, answer }).await.ok();
@@ -27,9 +27,9 @@ pub async fn why(State(admin): State<AdminState>) -> Json<Why> {
     Json(Why { node: admin.node_name.to_string(), ready: readiness.ready, findings })
 }
 
-/// Why this node leads a group or does not, and which replicas lag.
+/// This node's role in a group, the reason for it, and any lagging replicas.
 #[utoipa::path(get, path = "/v1/groups/{id}", params(("id" = u32, Path, description = "Group; 0 is control")), responses(
-    (status = 200, description = "What this node knows of the group", body = GroupExplanation),
+    (status = 200, description = "This node's view of the group", body = GroupExplanation),
     (status = 404, description = "The cluster has no such group", body = ErrorBody),
     (status = 503, description = "The node does not answer in time", body = ErrorBody)
 ))]
@@ -67,7 +67,7 @@ pub(super) fn situation<'a>(
     // What keeps all listeners shut has a finding of its own.
     let takes_clients = admin.health.shut().is_none();
     let closed = admin.health.listeners.iter().filter(|_| takes_clients).filter_map(|listener| {
-        let unopened = || (!listener.is_listening()).then(|| "it does not listen".to_owned());
+        let unopened = || (!listener.is_listening()).then(|| "it is not listening".to_owned());
         let reason = listener.accepts().err().or_else(unopened)?;
         Some((listener.name.clone(), reason))
     });

@@ -10,19 +10,19 @@ use tokio::sync::watch;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Shut {
     /// Its cluster is not the one that its clients mean.
-    #[error("the node is in another cluster than the nodes of its configuration")]
+    #[error("the node is in a different cluster from the nodes in its configuration")]
     WrongCluster,
     /// It has started and was not ready yet.
     #[error("the node has not been ready since it started")]
     Starting,
     /// It is taken out of service, or stops.
-    #[error("the node is taken out of service or stops")]
+    #[error("the node is out of service or stopping")]
     Leaving,
     /// It has no lease: a majority of the cluster does not answer.
     #[error("the node has no lease from a majority of the cluster")]
     Fenced,
     /// Its memory is nearly used up.
-    #[error("the node has nearly no memory left")]
+    #[error("the node is almost out of memory")]
     Memory,
 }
 

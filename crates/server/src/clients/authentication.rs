@@ -46,7 +46,7 @@ pub enum SubjectName {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IdentityError {
     /// Not understood.
-    #[error("the certificate is not understood")]
+    #[error("the certificate cannot be parsed")]
     Malformed,
     /// Which of them it would be is a guess.
     #[error("the certificate has more than one common name")]

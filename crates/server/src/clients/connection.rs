@@ -323,6 +323,7 @@ impl ConnectionTask {
                         | ClientEvent::Subscribed { .. }
                         | ClientEvent::Unsubscribed { .. }
                         | ClientEvent::RetainedGiven
+                        | ClientEvent::RetainedEnqueued(_)
                         | ClientEvent::RetainedEnded
                         | ClientEvent::Ended
                         | ClientEvent::Close(_) => (),

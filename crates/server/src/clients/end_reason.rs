@@ -44,9 +44,7 @@ impl End<'_> {
                 "the client sent nothing for one and a half times its keep-alive".to_owned()
             }
             DisconnectCause::Slow => match self.close {
-                Some(CloseCause::Deadline(Timer::Output)) => {
-                    "the client took nothing of what was sent to it".to_owned()
-                }
+                Some(CloseCause::Deadline(Timer::Output)) => "the client stopped reading".to_owned(),
                 _ => "the client sent a packet too slowly".to_owned(),
             },
             DisconnectCause::ProtocolError | DisconnectCause::Limit => {
@@ -54,21 +52,21 @@ impl End<'_> {
                     return instead(spoken, Awaited::Mqtt);
                 }
                 let what =
-                    if self.cause == DisconnectCause::Limit { "went beyond a limit" } else { "broke a rule" };
+                    if self.cause == DisconnectCause::Limit { "exceeded a limit" } else { "broke a rule" };
                 match (rule, self.code()) {
                     (Some(rule), _) => format!("the client {what}: {}", rule.as_str()),
                     (None, Some(code)) => format!("the client {what}: {}", code.name()),
                     (None, None) => format!("the client {what}"),
                 }
             }
-            DisconnectCause::ConnectTimeout => "no whole CONNECT came in time".to_owned(),
+            DisconnectCause::ConnectTimeout => "no complete CONNECT arrived in time".to_owned(),
             DisconnectCause::Refused => self.refusal(),
             DisconnectCause::Takeover => {
                 "another connection with the same client identifier took over".to_owned()
             }
             DisconnectCause::Administrative => "an operator closed it".to_owned(),
-            DisconnectCause::Drain => "the node is taken out of service".to_owned(),
-            DisconnectCause::Shutdown => "the node stops".to_owned(),
+            DisconnectCause::Drain => "the node is being taken out of service".to_owned(),
+            DisconnectCause::Shutdown => "the node is stopping".to_owned(),
             DisconnectCause::Node => match self.code() {
                 Some(code) => format!("the node ended it with 0x{:02x} ({})", code.value(), code.name()),
                 None => "the node ended it".to_owned(),
@@ -125,18 +123,18 @@ pub fn instead(spoken: Spoken, awaited: Awaited) -> String {
     let wants_tls = awaited == Awaited::Tls;
     let remedy = match spoken {
         Spoken::ProxyHeader => {
-            "set proxy_protocol = true for this listener, or let the load balancer send no header"
+            "set proxy_protocol = true for this listener, or turn the header off in the load balancer"
         }
         Spoken::Tls => "switch TLS off in the client, or give it the port of a listener with TLS",
         Spoken::Mqtt if wants_tls => {
             "switch TLS on in the client, or give it the port of a listener without TLS"
         }
-        Spoken::Mqtt => "let the client speak WebSocket, or give it the port of a listener of kind tcp",
+        Spoken::Mqtt => "use WebSocket in the client, or give it the port of a listener of kind tcp",
         Spoken::Http | Spoken::WebSocket if wants_tls => {
-            "let the client use wss:// or https://, or give it the port of a listener without TLS"
+            "use wss:// or https:// in the client, or give it the port of a listener without TLS"
         }
         Spoken::WebSocket => "give the client the port of a listener of kind websocket",
-        Spoken::Http => "MQTT clients connect here; browsers and tools want the admin address",
+        Spoken::Http => "this port is for MQTT clients; point browsers and tools at the admin address",
     };
     format!("the client sent {spoken} where the listener expects {expected}: {remedy}")
 }
@@ -168,7 +166,7 @@ mod tests {
                 Some(&hello),
                 "a TLS handshake where the listener expects MQTT",
             ),
-            (DisconnectCause::Limit, violation, Some(&rule), "went beyond a limit: QoS 3"),
+            (DisconnectCause::Limit, violation, Some(&rule), "exceeded a limit: QoS 3"),
             (
                 DisconnectCause::Refused,
                 Some(CloseCause::Broker(ReasonCode::NOT_AUTHORIZED)),

@@ -72,10 +72,10 @@ pub enum ArrivalError {
     #[error("TLS handshake: {0}")]
     Tls(#[source] io::Error),
     /// Another protocol came where TLS was awaited.
-    #[error("{} came instead of a TLS handshake", .0.spoken)]
+    #[error("{} arrived instead of a TLS handshake", .0.spoken)]
     NotTls(WrongProtocol),
     /// The client was gone before it said anything.
-    #[error("the client said nothing")]
+    #[error("the client sent nothing")]
     Silence,
     /// The names in the client's certificate.
     #[error(transparent)]

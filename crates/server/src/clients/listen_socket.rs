@@ -160,7 +160,7 @@ fn shut(listener: TcpListener) -> TcpState {
     };
     keep().map_or_else(
         |error| {
-            tracing::debug!(%error, "the port of a shut listener cannot be kept");
+            tracing::debug!(%error, "cannot reserve the port of a closed listener");
             TcpState::Gone
         },
         TcpState::Shut,

@@ -90,7 +90,7 @@ impl ListenerState {
         }
         let max = self.connections_max.load(Ordering::Relaxed);
         if self.gate.connections() >= max {
-            return Err(format!("the listener has {max} connections, as many as it may"));
+            return Err(format!("the listener is at its limit of {max} connections"));
         }
         Ok(())
     }
@@ -123,14 +123,14 @@ fn remedy_of_bind(bind: &Bind, error: &io::Error) -> String {
     let port = address.port();
     match error.kind() {
         io::ErrorKind::AddrInUse => format!(
-            "; another program has port {port}, or this node runs already: `ss -ltnp 'sport = :{port}'` shows which. End it, or \
-             choose another port"
+            "; another program has port {port}, or this node is already running: \
+             `ss -ltnp 'sport = :{port}'` shows which. Stop it, or choose another port"
         ),
         io::ErrorKind::AddrNotAvailable => format!(
-            "; this machine has no such address: `ip address` lists those that it has; 0.0.0.0:{port} listens on all"
+            "; this machine has no such address: `ip address` lists its addresses; 0.0.0.0:{port} listens on all"
         ),
         io::ErrorKind::PermissionDenied if port < 1024 => {
-            "; ports below 1024 are for root and for programs with CAP_NET_BIND_SERVICE".to_owned()
+            "; ports below 1024 need root or CAP_NET_BIND_SERVICE".to_owned()
         }
         _ => String::new(),
     }
@@ -250,7 +250,7 @@ impl Listener {
             (false, true) => {
                 self.socket.shut();
                 let reason = shut.map(tracing::field::display);
-                tracing::info!(%bind, reason, "listener is shut");
+                tracing::info!(%bind, reason, "listener is closed");
             }
             (true, true) | (false, false) => return look_again,
         }
@@ -351,7 +351,7 @@ impl Listener {
                 if let Socket::Tcp(stream) = &socket
                     && let Err(error) = stream.set_nodelay(true)
                 {
-                    tracing::debug!(%error, "connection broke before it began");
+                    tracing::debug!(%error, "connection broke during setup");
                     return;
                 }
                 let arrival = Box::new(Arrival {

@@ -105,7 +105,7 @@ impl CheckpointWriter {
     /// Runs until told to stop, or until everyone who could tell is gone.
     pub fn run(mut self, jobs: &Receiver<CheckpointJob>) {
         if let Err(Stopping) = self.work(jobs) {
-            tracing::warn!("stopped while the disk was full: a checkpoint is not written");
+            tracing::warn!("stopped while the disk was full: a checkpoint was not written");
             drop(self);
             // The worker and others end later, and may still hand something over.
             while jobs.recv().is_ok_and(|job| !matches!(job, CheckpointJob::Stop)) {}
@@ -150,17 +150,17 @@ impl CheckpointWriter {
     fn keep_part(&self, backup: BackupId, group: GroupId) {
         match self.checkpoints.view(group.0) {
             Ok(Some(part)) => self.backup_views.keep(backup, group, part),
-            Ok(None) => tracing::error!(group = group.0, "a checkpoint that was written is not there"),
+            Ok(None) => tracing::error!(group = group.0, "a checkpoint that was written is missing"),
             Err(error) => fail(&error),
         }
     }
 
     fn install(&self, group: GroupId, index: LogIndex, term: u64) {
         let Some(mark) = self.staged.take(group) else {
-            stop_now(ExitCode::Internal, "a snapshot is to be installed that was not received");
+            stop_now(ExitCode::Internal, "the snapshot to install was never received");
         };
         if (mark.index, mark.term) != (index.0, term) {
-            stop_now(ExitCode::Internal, "the snapshot to be installed is not the one that was received");
+            stop_now(ExitCode::Internal, "the snapshot to install is not the one that was received");
         }
         self.checkpoints.commit_install(group.0, &mark).unwrap_or_else(|error| fail(&error));
         let (done, told) = sync_channel(1);
@@ -187,7 +187,10 @@ impl CheckpointWriter {
             Some(sender) => sender.links.restart(tell),
             None => tell(),
         }
-        tracing::warn!(incarnation = incarnation.0, "this node was declared down and begins anew");
+        tracing::warn!(
+            incarnation = incarnation.0,
+            "this node was declared down and is starting a new incarnation"
+        );
         self.inbox.report(Event::Incarnation(incarnation));
         Ok(())
     }
@@ -204,7 +207,7 @@ impl CheckpointWriter {
         if let Err(error) = self.bodies.remove_group(group.0) {
             stop_now(ExitCode::Disk, &chain(&error));
         }
-        tracing::info!(group = group.0, "the replica is forgotten: its group is on other nodes");
+        tracing::info!(group = group.0, "replica removed: its group has moved to other nodes");
         self.inbox.report(Event::GroupRemoved(group));
     }
 }

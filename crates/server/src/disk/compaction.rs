@@ -143,11 +143,11 @@ impl Compaction {
                 files_unlinked = outcome.files_unlinked,
                 freed_bytes = outcome.bytes_freed,
                 rewritten_bytes = outcome.bytes_rewritten,
-                "body files looked through"
+                "body files swept"
             ),
             // What was to be merged stays where it is.
             Err(error) if error.is_no_space() => {
-                tracing::warn!("no room to merge body files: the next sweep tries again")
+                tracing::warn!("no space to merge body files: the next sweep tries again")
             }
             Err(error) => stop_now(ExitCode::Disk, &chain(&error)),
         }

@@ -126,10 +126,10 @@ impl Damaged {
         let damaged: Damaged =
             serde_json::from_slice(&bytes).map_err(|error| DamagedError::Corrupt(error.to_string()))?;
         if damaged.version != FILE_VERSION {
-            return Err(DamagedError::Corrupt(format!("version {} is not known", damaged.version)));
+            return Err(DamagedError::Corrupt(format!("unknown version {}", damaged.version)));
         }
         if damaged.check != damaged.checksum() || unhex(&damaged.new_disk).is_none() {
-            return Err(DamagedError::Corrupt("its check does not match".to_owned()));
+            return Err(DamagedError::Corrupt("its checksum does not match".to_owned()));
         }
         Ok(Some(damaged))
     }

@@ -58,13 +58,13 @@ pub enum BootError {
         source: std::io::Error,
     },
     /// The system has no random numbers.
-    #[error("draw random numbers for a new identity")]
+    #[error("generate random numbers for a new identity")]
     Random,
     /// The identity file.
     #[error("establish the identity of the node: {0}")]
     Identity(#[from] IdentityError),
     /// The folder is another node's.
-    #[error("the data folder belongs to node {found}, and the configuration says {configured}")]
+    #[error("the data folder belongs to node {found}, but the configuration says {configured}")]
     OtherNode {
         /// Name in the identity file.
         found: String,
@@ -85,7 +85,8 @@ pub enum BootError {
     Checkpoint(#[from] CheckpointError),
     /// A checkpoint is older than the one after which the log was shortened.
     #[error(
-        "the checkpoint of group {group} is at {checkpoint}, and its log begins after {start}: a newer one is lost"
+        "the checkpoint of group {group} is at {checkpoint}, but its log begins after {start}: a newer \
+         checkpoint is lost"
     )]
     CheckpointLost {
         /// Group.
@@ -104,15 +105,15 @@ pub enum BootError {
         index: u64,
     },
     /// A damaged record cannot be written again.
-    #[error("write a damaged record again: {source}")]
+    #[error("rewrite a damaged record: {source}")]
     MendWrite {
         /// Cause.
         source: std::io::Error,
     },
     /// Another node has seen more of this one than is on its disk.
     #[error(
-        "the disk is older than the last run of the node, as {witness} says: {older}; an old image was restored, or the disk has lost \
-         writes that it had confirmed"
+        "the disk is older than the last run of the node, according to {witness}: {older}; an old image was \
+         restored, or the disk has lost writes that it had confirmed"
     )]
     Older {
         /// Who says so.
@@ -128,8 +129,8 @@ pub enum BootError {
     Damaged(#[from] DamagedError),
     /// The state is damaged and the configuration names no other node.
     #[error(
-        "the node's state is damaged (see damaged.json), and cluster.bootstrap names no other node to get it from: add one, or \
-         see replace-node.md"
+        "the node's state is damaged (see damaged.json), and cluster.bootstrap names no other node to get \
+         it from: add one, or see docs/operations/replace-node.md"
     )]
     DamagedAlone,
     /// The system does not let the node write its data, or the disk fails.
@@ -159,7 +160,7 @@ impl BootError {
         }
         let (remedy, exit_code) = match refusal(&self) {
             Some(ErrorKind::PermissionDenied) => (
-                "the user that the node runs as has to own it and all that is in it: chown -R USER FOLDER",
+                "the node's user must own the folder and everything in it: chown -R USER FOLDER",
                 ExitCode::Unavailable,
             ),
             Some(ErrorKind::ReadOnlyFilesystem) => (
@@ -168,7 +169,7 @@ impl BootError {
             ),
             _ if known => return self,
             _ => (
-                "check the disk, and the kernel's log; what is in the folder is verified at the next start",
+                "check the disk and the kernel's log; the folder's contents are verified at the next start",
                 ExitCode::Disk,
             ),
         };
@@ -533,7 +534,7 @@ impl DataFolder {
             tracing::warn!(
                 records = recovery.damaged_records,
                 lost = recovery.lost.len(),
-                "the log has damaged records; what they were is known, and lost payloads are asked of the other nodes"
+                "the log has damaged records; they are identified, and lost payloads will be fetched from other nodes"
             );
         }
         Ok(Recovered { log, checkpoints, groups, lost: recovery.lost })
@@ -643,7 +644,7 @@ impl DataFolder {
     pub(crate) fn open_checkpoints(&self) -> Result<Arc<IndexStore>, BootError> {
         let checkpoints = IndexStore::open(&self.path.join(CHECKPOINTS))?;
         if checkpoints.was_torn() {
-            tracing::info!("unsynced changes of checkpoints dropped");
+            tracing::info!("unsynced checkpoint changes dropped");
         }
         Ok(Arc::new(checkpoints))
     }
@@ -660,11 +661,7 @@ fn restore(
     let reader = log.reader();
     if reader.term(group.0, mark.index) != Some(mark.term) && mark.index >= reader.first_index(group.0) {
         // The process ended between putting a snapshot in force and telling the log.
-        tracing::info!(
-            group = group.0,
-            log_index = mark.index,
-            "log begins anew after an installed snapshot"
-        );
+        tracing::info!(group = group.0, log_index = mark.index, "log restarts after an installed snapshot");
         log.reset_group(group.0, mark.index, mark.term)?;
     }
     let start = reader.first_index(group.0).saturating_sub(1);

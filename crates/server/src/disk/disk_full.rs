@@ -59,7 +59,7 @@ impl DiskReserve {
         }
         match self.disk.unlink(RESERVE) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                tracing::error!(%error, "the reserve of the disk cannot be removed");
+                tracing::error!(%error, "cannot release the reserve of disk space");
                 return false;
             }
             _ => (),
@@ -67,7 +67,7 @@ impl DiskReserve {
         *held = false;
         tracing::warn!(
             bytes = self.reserve_bytes,
-            "the disk is nearly full: its reserve is in use for what must be written"
+            "the disk is nearly full: essential writes are using its reserve"
         );
         true
     }
@@ -80,7 +80,7 @@ impl DiskReserve {
         }
         match self.disk.allocate(RESERVE, self.reserve_bytes) {
             Ok(()) => *held = true,
-            Err(error) => tracing::warn!(%error, "the reserve for a full disk cannot be made"),
+            Err(error) => tracing::warn!(%error, "cannot create the reserve of disk space"),
         }
     }
 
@@ -92,7 +92,7 @@ impl DiskReserve {
         let mut told = false;
         while !self.has(bytes) {
             if !told {
-                tracing::error!(bytes, "the disk is full: a write waits until there is room");
+                tracing::error!(bytes, "the disk is full: a write is waiting for space");
                 told = true;
             }
             self.pause()?;
@@ -110,7 +110,7 @@ impl DiskReserve {
             if !told {
                 tracing::error!(
                     wanted_bytes = DISK_KEPT_BYTES,
-                    "the disk is full: the node starts when there is room on the file system of node.data_dir"
+                    "the disk is full: the node will start when there is space on the file system of node.data_dir"
                 );
                 told = true;
             }

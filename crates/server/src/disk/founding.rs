@@ -93,13 +93,14 @@ pub enum FoundingError {
     Corrupt(String),
     /// A node in the list has other settings, or began from something else.
     #[error(
-        "node {0} has other [cluster] or [limits] settings than this node, or did not restore the same backup; both must be \
-         equal at the first start"
+        "node {0} has different [cluster] or [limits] settings from this node, or did not restore the same \
+         backup; both must match at the first start"
     )]
     Disagree(String),
     /// A node in the list has other settings, which it has told.
     #[error(
-        "node {node} has other settings than this node: {differences}; the first nodes must have them alike at their first start"
+        "node {node} has different settings from this node: {differences}; the first nodes must have the \
+         same settings at their first start"
     )]
     Differ {
         /// The other node.
@@ -109,8 +110,8 @@ pub enum FoundingError {
     },
     /// A node in the list has not restored what this one has.
     #[error(
-        "this node was restored from backup {backup}, and node {node} was not: restore the same file on every first node, \
-         or on none"
+        "this node was restored from backup {backup}, but node {node} was not: restore the same file on \
+         every first node, or on none"
     )]
     NotRestored {
         /// The other node.
@@ -120,8 +121,8 @@ pub enum FoundingError {
     },
     /// The cluster has started without this node, which was restored.
     #[error(
-        "this node was restored from backup {backup}, but the cluster {cluster} runs already and does not know this disk: empty \
-         the data folder, and the node will join"
+        "this node was restored from backup {backup}, but the cluster {cluster} is already running and does \
+         not know this disk: empty the data folder, and the node will join"
     )]
     Late {
         /// Its name.
@@ -130,7 +131,7 @@ pub enum FoundingError {
         backup: String,
     },
     /// The cluster has started without this disk.
-    #[error("the cluster {cluster} runs and does not know this disk: a new or wiped node must join")]
+    #[error("the cluster {cluster} is running and does not know this disk: a new or wiped node must join")]
     Unknown {
         /// Its name.
         cluster: String,
@@ -346,12 +347,12 @@ impl Founding {
             }
             Some(Err(FoundingError::Corrupt(why))) if copy.is_some() => (copy, why),
             Some(Err(error)) => return Err(error),
-            None => (copy, "it is not there".to_owned()),
+            None => (copy, "it is missing".to_owned()),
         }) else {
             return Ok(None);
         };
         let founding = Self::decode(&bytes)?;
-        tracing::warn!(damage, "founding.json is written again from its copy");
+        tracing::warn!(damage, "rewriting founding.json from its copy");
         small_file::write(disk, FILE, &bytes).map_err(failed("write"))?;
         Ok(Some(founding))
     }
@@ -363,10 +364,10 @@ impl Founding {
         let founding: Founding =
             serde_json::from_slice(bytes).map_err(|error| FoundingError::Corrupt(error.to_string()))?;
         if founding.version != FILE_VERSION {
-            return Err(FoundingError::Corrupt(format!("version {} is not known", founding.version)));
+            return Err(FoundingError::Corrupt(format!("unknown version {}", founding.version)));
         }
         if !founding.is_genuine() {
-            return Err(FoundingError::Corrupt("its check does not match".to_owned()));
+            return Err(FoundingError::Corrupt("its checksum does not match".to_owned()));
         }
         Ok(founding)
     }

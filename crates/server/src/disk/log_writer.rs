@@ -125,7 +125,7 @@ impl LogWriter {
     /// Runs until told to stop, or until everyone who could tell is gone.
     pub fn run(mut self, jobs: &Receiver<LogJob>) {
         if let Err(Stopping) = self.work(jobs) {
-            tracing::warn!("stopped while the disk was full: what was not acknowledged is not written");
+            tracing::warn!("stopped while the disk was full: unacknowledged data was not written");
             drop(self);
             // The worker and others end later, and may still hand something over.
             while jobs.recv().is_ok_and(|job| !matches!(job, LogJob::Stop)) {}
@@ -236,7 +236,7 @@ impl LogWriter {
                     if !told {
                         tracing::error!(
                             bytes,
-                            "the disk is full: nothing is acknowledged until there is room"
+                            "the disk is full: nothing is acknowledged until space is freed"
                         );
                         told = true;
                     }

@@ -78,10 +78,10 @@ pub enum RescueError {
     #[error(transparent)]
     Remains(#[from] RemainsError),
     /// Two folders are not of one cluster.
-    #[error("{0} and {1} are of two clusters")]
+    #[error("{0} and {1} belong to different clusters")]
     Clusters(PathBuf, PathBuf),
     /// No group is left.
-    #[error("nothing can be read of any group: {0}")]
+    #[error("no group can be read: {0}")]
     Nothing(String),
     /// The file cannot be written.
     #[error("write {file}: {source}")]
@@ -92,10 +92,10 @@ pub enum RescueError {
         source: io::Error,
     },
     /// What was put together is not a backup: a fault of this program.
-    #[error("what was put together cannot be restored: {0}")]
+    #[error("the rescued state cannot be restored: {0}")]
     Unfit(#[from] VerifyError),
     /// The system has no random numbers.
-    #[error("draw the identity of the backup: the system has no random numbers")]
+    #[error("generate the backup's identity: the system's random number generator failed")]
     Random,
 }
 
@@ -163,7 +163,7 @@ impl Scratch {
 impl Drop for Scratch {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.0) {
-            tracing::warn!(folder = %self.0.display(), %error, "the folder of the rescue stays: remove it");
+            tracing::warn!(folder = %self.0.display(), %error, "the rescue's working folder was left behind: remove it");
         }
     }
 }
@@ -283,7 +283,7 @@ impl<'a> Cluster<'a> {
         };
         let body = |index: LogIndex| {
             let body = self.from.get(&group).and_then(|folder| folder.body(group, index));
-            body.ok_or_else(|| io::Error::other(format!("entry {index} of group {group} is gone meanwhile")))
+            body.ok_or_else(|| io::Error::other(format!("entry {index} of group {group} has disappeared")))
         };
         let mut number = 0;
         put_all(machine, mark, records, body, |content| {

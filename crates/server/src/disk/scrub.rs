@@ -55,10 +55,7 @@ pub async fn scrub(
                 }
                 Ok(None) => break,
                 Err(error) if error.is_no_space() => {
-                    tracing::warn!(
-                        reason = chain(&error),
-                        "the walk over the disk ends early: there is no space"
-                    );
+                    tracing::warn!(reason = chain(&error), "disk scrub ended early: no space left");
                     break;
                 }
                 // A disk that cannot be read or written: the log would meet it next.
@@ -83,20 +80,20 @@ fn mend(reader: &LogReader, inbox: &Arc<Inbox<Question>>, damage: &[Damage]) -> 
             },
             Damage::Body { group, index } => reader.mend_body(*group, *index),
             Damage::Mended { file } => {
-                tracing::warn!(file, "damaged bytes that are known were written again");
+                tracing::warn!(file, "damaged bytes with known contents were rewritten");
                 Some(Offer::Taken)
             }
             Damage::Unknown { file, offset } => {
                 tracing::error!(
                     file,
                     offset,
-                    "damaged, and nothing says what was there: at its next start the node joins anew"
+                    "damaged data cannot be identified: the node will rejoin at its next start"
                 );
                 None
             }
         };
         if offer != Some(Offer::Taken) {
-            tracing::warn!(?damage, "damage found that nobody can mend now");
+            tracing::warn!(?damage, "damage found that cannot be repaired now");
             left += 1;
         }
     }

@@ -64,10 +64,10 @@ pub enum SnapshotError {
     #[error("another snapshot of the group is being installed")]
     Installing,
     /// The disk has no room for it. Raft asks for it again.
-    #[error("no room on the disk for a snapshot")]
+    #[error("no disk space for a snapshot")]
     NoSpace,
     /// Local storage failed.
-    #[error("snapshot and storage: {0}")]
+    #[error("snapshot storage: {0}")]
     Storage(String),
 }
 
@@ -103,7 +103,7 @@ pub type SnapshotMessage = Box<raft::eraftpb::Message>;
 /// Makes the announcement say what was sent: the checkpoint may have moved on since Raft asked for it.
 fn announce(mut message: SnapshotMessage, mark: &AppliedMark) -> Result<SnapshotMessage, SnapshotError> {
     let members = wire::decode_conf_state(Bytes::copy_from_slice(&mark.conf_state))
-        .map_err(|_| SnapshotError::Content("the membership of the checkpoint does not decode"))?;
+        .map_err(|_| SnapshotError::Content("the membership of the checkpoint cannot be decoded"))?;
     let metadata = message.mut_snapshot().mut_metadata();
     metadata.index = mark.index;
     metadata.term = mark.term;
@@ -330,7 +330,7 @@ impl Install {
             self.reserve.give_back();
             return Err(SnapshotError::NoSpace);
         }
-        Chunk::decode(payload).map_err(|_| SnapshotError::Content("a chunk does not decode"))
+        Chunk::decode(payload).map_err(|_| SnapshotError::Content("a chunk cannot be decoded"))
     }
 
     /// Takes the next chunk in; the first one begins anew for its group. For threads that may wait.
@@ -370,7 +370,7 @@ impl Install {
             }
             Content::End { mark, bodies, records } => {
                 if (bodies, records) != (progress.bodies, progress.records) {
-                    return Err(SnapshotError::Content("something is missing at its end"));
+                    return Err(SnapshotError::Content("it is incomplete"));
                 }
                 self.bodies.seal(chunk.group).map_err(|error| storage(&error))?;
                 progress.mark = Some(mark);
@@ -440,7 +440,7 @@ impl SnapshotReceiver {
                 }
                 FrameKind::SnapshotBegin => {
                     let Ok(PeerMessage::Raft(group, message)) = PeerMessage::decode(frame.payload) else {
-                        return Err(SnapshotError::Content("its announcement does not decode"));
+                        return Err(SnapshotError::Content("its announcement cannot be decoded"));
                     };
                     let mark = progress
                         .mark

@@ -26,7 +26,7 @@ pub enum OperationError {
     #[error("the cluster did not decide in time")]
     Undecided,
     /// Too many operations wait.
-    #[error("too many operations wait for the cluster")]
+    #[error("too many operations are waiting for the cluster")]
     Busy,
 }
 

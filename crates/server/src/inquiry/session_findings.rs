@@ -26,8 +26,8 @@ pub fn findings(explanation: &SessionExplanation) -> Vec<Finding> {
         ),
         Some(session) if !session.durable => add(
             "transient",
-            "The session ends with its connection; its subscriptions and messages are on that connection's node \
-             alone and are not shown."
+            "The session ends with its connection; its subscriptions and messages exist only on that \
+             connection's node and are not shown."
                 .to_owned(),
         ),
         Some(session) => {
@@ -45,7 +45,8 @@ pub fn findings(explanation: &SessionExplanation) -> Vec<Finding> {
 /// The node that the client is connected to takes no messages in.
 pub fn of_held(node: &str, reason: &str) -> Finding {
     let text = format!(
-        "What the client publishes with QoS 1 or 2 is not taken in by {node}: {reason}. A client of MQTT 3 waits without an answer."
+        "{node} is not accepting the client's QoS 1 and 2 messages: {reason}. An MQTT 3 client waits \
+         without an answer."
     );
     Finding { name: "publishes_held".to_owned(), text }
 }
@@ -57,8 +58,9 @@ pub fn of_ends(ends: &[(String, EndSeen)]) -> Vec<Finding> {
     let taken: Vec<_> = ends.iter().filter(|(_, end)| end.taken_over && end.ago_ms < window).collect();
     if let [(last_node, last), (node, before), ..] = taken[..] {
         let text = format!(
-            "Connections took the client identifier from each other {} times within a minute, between {} at {last_node} and {} \
-             at {node}: two programs use it, or one connects again without closing. Give each program its own.",
+            "The client identifier was taken over {} times within a minute, between {} at {last_node} and \
+             {} at {node}: two programs use it, or one reconnects without closing. Give each program its \
+             own identifier.",
             taken.len(),
             last.address,
             before.address
@@ -78,7 +80,7 @@ fn subscriptions(session: &SessionState, add: &mut impl FnMut(&str, String)) {
     if session.subscription_count == 0 {
         add("no_subscriptions", "The session has no subscriptions.".to_owned());
     } else if all_shown && session.subscriptions.iter().all(|subscription| subscription.qos == 0) {
-        let text = "All subscriptions are of QoS 0: nothing is queued for the session.";
+        let text = "All subscriptions have QoS 0: nothing is queued for the session.";
         add("subscriptions_qos_0", text.to_owned());
     }
 }
@@ -88,33 +90,35 @@ fn deliveries(session: &SessionState, add: &mut impl FnMut(&str, String)) {
     let waiting = queue.messages.saturating_add(inflight.held);
     if session.owner.is_none() {
         let since = session.offline_s.unwrap_or(0);
-        let text = format!("The client has had no connection for {since} s; {waiting} messages wait for it.");
+        let text =
+            format!("The client has had no connection for {since} s; {waiting} messages are waiting for it.");
         add("offline", text);
     } else if inflight.sent >= u64::from(inflight.window) {
         let text = format!(
-            "The client has {} messages that it has not acknowledged, as many as it may have; {waiting} wait until \
-             it acknowledges one.",
+            "The client is at its limit of {} unacknowledged messages; {waiting} more are waiting for it to \
+             acknowledge one.",
             inflight.sent
         );
         add("window_full", text);
     } else if inflight.sent_bytes >= inflight.sent_bytes_max {
         let text = format!(
-            "The client has {} bytes that it has not acknowledged, as many as it may have; {waiting} messages wait.",
+            "The client has {} unacknowledged bytes and has reached its limit; {waiting} messages are waiting.",
             inflight.sent_bytes
         );
         add("window_bytes_full", text);
     } else if waiting == 0 {
         let text = match inflight.sent {
-            0 => "Nothing waits for the client: all that was published for it was delivered.".to_owned(),
+            0 => "Nothing is queued for the client: all its messages were delivered.".to_owned(),
             sent => {
-                format!("Nothing waits for the client, but for {sent} messages that it has not acknowledged.")
+                format!(
+                    "Nothing is queued for the client; {sent} messages are waiting for an acknowledgement."
+                )
             }
         };
         add("queue_empty", text);
     }
     if inflight.window == 1 {
-        let text =
-            "One message may be unacknowledged at a time: each waits for the acknowledgement of the last.";
+        let text = "Only one message may be in flight: each waits until the previous one is acknowledged.";
         add("window_of_one", text.to_owned());
     }
     if queue.messages >= queue.messages_max || queue.bytes >= queue.bytes_max {
@@ -130,10 +134,10 @@ fn deliveries(session: &SessionState, add: &mut impl FnMut(&str, String)) {
 fn past(session: &SessionState, add: &mut impl FnMut(&str, String)) {
     for dropped in &session.dropped {
         let why = match dropped.reason.as_str() {
-            "queue_messages" => "its queue was at its limit of messages",
-            "queue_bytes" => "its queue was at its limit of bytes",
+            "queue_messages" => "its queue was at its message limit",
+            "queue_bytes" => "its queue was at its byte limit",
             "message_expired" => "they expired before they were delivered",
-            "refused_late" => "its queue was full, and their publishers had been told that they are taken",
+            "refused_late" => "its queue was full, and their publishers already had an acknowledgement",
             other => other,
         };
         add("dropped", format!("{} messages were dropped: {why}.", dropped.count));
@@ -232,7 +236,7 @@ mod tests {
         lost(explanation.session.as_mut().unwrap());
         let text =
             findings(&explanation).into_iter().map(|finding| finding.text).collect::<Vec<_>>().join(" ");
-        assert!(text.contains("3 messages were dropped: its queue was at its limit of bytes."), "{text}");
+        assert!(text.contains("3 messages were dropped: its queue was at its byte limit."), "{text}");
         assert!(text.contains("2 publishes were refused"), "{text}");
     }
 }

@@ -9,9 +9,9 @@ use rustls::{AlertDescription, CertificateError, Error};
 use x509_parser::x509::X509Version;
 
 /// Of a certificate that is too old in its form.
-const VERSION_1: &str = "the certificate is of X.509 version 1, which knows no names and which TLS does not take (`openssl x509 -req` makes such \
-                         ones when it gets no -extfile): make one of version 3, for a node with `quorate cert node NAME --address \
-                         HOST`, for a client with `quorate cert client NAME`";
+const VERSION_1: &str = "the certificate is X.509 version 1, which has no alternative names and is not accepted for TLS \
+     (`openssl x509 -req` creates these without -extfile): create a version 3 certificate, for a node with \
+     `quorate cert node NAME --address HOST`, for a client with `quorate cert client NAME`";
 
 /// Why the first certificate of a chain can be used by nobody; `None` when that is not known.
 pub fn flaw_of(chain: &[CertificateDer<'_>]) -> Option<&'static str> {
@@ -24,18 +24,20 @@ pub fn remedy_of(error: &io::Error) -> Option<&'static str> {
     match error.get_ref()?.downcast_ref::<Error>()? {
         Error::InvalidCertificate(error) => of_certificate(error),
         Error::NoCertificatesPresented => Some(
-            "the client shows no certificate, and client_certificate is \"required\": make one with `quorate cert client NAME`",
+            "the client presented no certificate, but client_certificate is \"required\": create one with \
+             `quorate cert client NAME`",
         ),
         Error::AlertReceived(
             AlertDescription::UnknownCA
             | AlertDescription::CertificateUnknown
             | AlertDescription::BadCertificate,
         ) => Some(
-            "the client does not trust the certificate of the listener: give it the ca.pem of the authority that made it, and a \
-             host name that the certificate has",
+            "the client does not trust the listener's certificate: give it the ca.pem of the issuing \
+             authority, and a host name listed in the certificate",
         ),
         Error::AlertReceived(AlertDescription::ProtocolVersion) | Error::PeerIncompatible(_) => Some(
-            "client and listener have no version or cipher of TLS in common: tls_version_min = \"1.2\" lets older clients in",
+            "client and listener have no TLS version or cipher in common: tls_version_min = \"1.2\" lets \
+             older clients in",
         ),
         _ => None,
     }
@@ -44,13 +46,14 @@ pub fn remedy_of(error: &io::Error) -> Option<&'static str> {
 fn of_certificate(error: &CertificateError) -> Option<&'static str> {
     match error {
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            Some("the client's certificate is not of an authority in client_ca_file")
+            Some("the client's certificate was not issued by an authority in client_ca_file")
         }
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => Some(
-            "the client's certificate has expired: make a new one, for instance with `quorate cert client NAME`",
+            "the client's certificate has expired: create a new one, for instance with `quorate cert client NAME`",
         ),
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => Some(
-            "the client's certificate is not made for clients: `quorate cert client NAME` makes one that is",
+            "the client's certificate is not valid for client authentication: `quorate cert client NAME` \
+             creates one that is",
         ),
         other if format!("{other:?}").contains("UnsupportedCertVersion") => Some(VERSION_1),
         _ => None,

@@ -108,10 +108,10 @@ pub enum FrameError {
     #[error("a frame of {0} bytes is outside the limits")]
     Length(usize),
     /// Another version.
-    #[error("frame version {0} is not known")]
+    #[error("unknown frame version {0}")]
     Version(u8),
     /// Unknown kind.
-    #[error("frame kind {0} is not known")]
+    #[error("unknown frame kind {0}")]
     Kind(u8),
 }
 

@@ -78,10 +78,10 @@ pub struct Hello {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HelloError {
     /// Not a node of ours.
-    #[error("the other side is no node of this program")]
+    #[error("the other side is not a Quorate node")]
     Magic,
     /// A version that this program does not speak.
-    #[error("protocol version {0} is not spoken here")]
+    #[error("protocol version {0} is not supported")]
     Version(u16),
     /// Cut short, too long, or not text.
     #[error("the hello is malformed")]

@@ -45,7 +45,7 @@ pub enum ListenerTlsError {
         problem: String,
     },
     /// The authorities cannot be used.
-    #[error("check certificates of clients by {file}: {problem}")]
+    #[error("verify client certificates with {file}: {problem}")]
     Authorities {
         /// The authorities.
         file: PathBuf,
@@ -200,14 +200,14 @@ fn certificates(what: &'static str, file: &Path) -> Result<Vec<CertificateDer<'s
         .collect::<Result<_, _>>()
         .map_err(|error| failed(describe(error)))?;
     if found.is_empty() {
-        return Err(failed("it has no certificate in PEM".to_owned()));
+        return Err(failed("it contains no PEM certificate".to_owned()));
     }
     Ok(found)
 }
 
 fn describe(error: pem::Error) -> String {
     match error {
-        pem::Error::NoItemsFound => "it has none in PEM".to_owned(),
+        pem::Error::NoItemsFound => "the file contains none in PEM format".to_owned(),
         error => error.to_string(),
     }
 }

@@ -90,7 +90,7 @@ pub enum PeerError {
     #[error("the peer is refused: {0}")]
     Refused(&'static str),
     /// The outgoing queue was full.
-    #[error("more bytes wait for the peer than may")]
+    #[error("the send queue for the peer is full")]
     QueueFull,
     /// A newer connection took this one's place.
     #[error("a newer connection replaced this one")]
@@ -204,7 +204,7 @@ impl PeerConnection {
 
     fn hello_of(frame: &Frame) -> Result<Hello, PeerError> {
         if frame.kind != FrameKind::Hello {
-            return Err(PeerError::Refused("its first frame is no hello"));
+            return Err(PeerError::Refused("its first frame is not a hello"));
         }
         Ok(Hello::decode(&frame.payload)?)
     }
@@ -547,13 +547,14 @@ impl Links {
         let (mut connection, _) = self.handshake(name, address, &own).await?;
         let frame = connection.read(HELLO_BYTES_MAX).await?;
         connection.close().await;
-        String::from_utf8(frame.payload.to_vec()).map_err(|_| PeerError::Refused("its settings are no text"))
+        String::from_utf8(frame.payload.to_vec())
+            .map_err(|_| PeerError::Refused("its settings are not valid text"))
     }
 
     /// Opens a connection of its own to a known peer: for a snapshot, or to read a backup.
     pub async fn open(self: &Arc<Self>, to: NodeId, kind: LinkKind) -> Result<PeerConnection, PeerError> {
         let peer = self.peers.read().get(&to).cloned();
-        let peer = peer.ok_or(PeerError::Refused("it is no member"))?;
+        let peer = peer.ok_or(PeerError::Refused("it is not a member"))?;
         let (name, address) = peer.place();
         let own = self.local.hello(kind);
         let (connection, hello) = self.handshake(&name, &address, &own).await?;
@@ -566,7 +567,7 @@ impl Links {
         let own = self.local.hello(LinkKind::Repair);
         let (connection, hello) = self.handshake(name, address, &own).await?;
         if own.is_fresh() || hello.cluster_id != own.cluster_id {
-            return Err(PeerError::Refused("it is not of this cluster"));
+            return Err(PeerError::Refused("it is not in this cluster"));
         }
         Ok(connection)
     }
@@ -613,7 +614,7 @@ impl Links {
             connection.write_hello(own).await?;
             let hello = connection.read_hello_for(own.id).await?;
             if hello.name != name {
-                return Err(PeerError::Refused("it has another name"));
+                return Err(PeerError::Refused("it has a different name"));
             }
             Ok((connection, hello))
         };
@@ -629,19 +630,19 @@ impl Links {
     fn check_member(self: &Arc<Self>, hello: &Hello) -> Result<Arc<Peer>, PeerError> {
         let own = self.local.hello(LinkKind::Probe);
         if own.is_fresh() || hello.cluster_id != own.cluster_id {
-            return Err(PeerError::Refused("it is not of this cluster"));
+            return Err(PeerError::Refused("it is not in this cluster"));
         }
         let known = self.peers.read().get(&hello.id).cloned();
         let peer = match known {
             Some(peer) => peer,
-            None => self.successor(hello).ok_or(PeerError::Refused("it is no member"))?,
+            None => self.successor(hello).ok_or(PeerError::Refused("it is not a member"))?,
         };
         if peer.name != hello.name {
-            return Err(PeerError::Refused("it has another name"));
+            return Err(PeerError::Refused("it has a different name"));
         }
         let member = own.members.iter().find(|member| member.id == hello.id);
         if member.is_some_and(|member| member.disk != hello.disk) {
-            return Err(PeerError::Refused("it has another disk"));
+            return Err(PeerError::Refused("it has a different disk"));
         }
         if hello.link == LinkKind::Repair {
             // It has yet to begin an incarnation, and to hear whether its disk is the last one.
@@ -672,7 +673,7 @@ impl Links {
             peer = %place.name,
             before = place.id.0,
             node_id = hello.id.0,
-            "peer has a new identity, which control has yet to tell"
+            "peer has a new identity, which control has not confirmed yet"
         );
         place.id = hello.id;
         self.set_peers(places);
@@ -689,7 +690,7 @@ impl Links {
                 let own = self.local.hello(kind);
                 let (connection, hello) = self.handshake(&name, &address, &own).await?;
                 if self.check_member(&hello)?.id != peer.id {
-                    return Err(PeerError::Refused("it has another identity by now"));
+                    return Err(PeerError::Refused("its identity has changed"));
                 }
                 Ok((connection, hello))
             }
@@ -816,7 +817,7 @@ impl Links {
                         && let Some(address) = address_in(&frame.payload)
                         && peer.addresses.write().learn(address)
                     {
-                        tracing::info!(peer = %peer.name, address, "peer says that it is there now");
+                        tracing::info!(peer = %peer.name, address, "peer announced a new address");
                     }
                     peer.dial_both();
                 }
@@ -844,7 +845,7 @@ impl Links {
                 Ok(())
             }
             (LinkKind::Raft | LinkKind::Routing | LinkKind::Snapshot | LinkKind::Backup, None) => {
-                Err(PeerError::Refused("it is no member"))
+                Err(PeerError::Refused("it is not a member"))
             }
             (LinkKind::Join, _) => {
                 self.receiver.join(hello, connection).await;
@@ -861,14 +862,14 @@ impl Links {
             LinkKind::Repair => {
                 let own = self.local.hello(LinkKind::Probe);
                 if own.is_fresh() || hello.cluster_id != own.cluster_id {
-                    return Err(PeerError::Refused("it is not of this cluster"));
+                    return Err(PeerError::Refused("it is not in this cluster"));
                 }
                 // While this node mends its own log it does not know the members yet.
                 if self.peers.read().is_empty() { Ok(None) } else { self.check_member(hello).map(Some) }
             }
             LinkKind::Raft | LinkKind::Routing | LinkKind::Snapshot | LinkKind::Backup => {
                 let peer = self.check_member(hello).inspect_err(|error| {
-                    tracing::debug!(peer = %hello.name, %error, "peer gets no link");
+                    tracing::debug!(peer = %hello.name, %error, "peer link refused");
                 })?;
                 let lasts = matches!(hello.link, LinkKind::Raft | LinkKind::Routing);
                 if peer.dialled_by_us && lasts {
@@ -920,7 +921,7 @@ impl Links {
             error = self.receiver.read(peer.id, kind, incoming) => error,
             error = write_loop(lane, writer) => error,
             _ = latest.changed() => PeerError::Replaced,
-            _ = removed.wait_for(|removed| *removed) => PeerError::Refused("it is no member any more"),
+            _ = removed.wait_for(|removed| *removed) => PeerError::Refused("it is no longer a member"),
         };
         {
             let mut outgoing = lane.outgoing.lock();
@@ -971,7 +972,7 @@ impl Incoming<'_> {
                     Ok(Some(frame)) if frame.kind == FrameKind::KeepAlive => (),
                     Ok(Some(frame)) if frame.kind == FrameKind::Message => frames.push(frame),
                     Ok(Some(_)) => {
-                        return Err(PeerError::Refused("it sent a frame that does not belong here"));
+                        return Err(PeerError::Refused("it sent an unexpected frame"));
                     }
                     Ok(None) => break,
                     Err(error) => return Err(error.into()),

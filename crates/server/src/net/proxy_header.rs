@@ -36,16 +36,16 @@ pub enum ProxyError {
     #[error("the connection does not begin with a PROXY header")]
     NoHeader,
     /// A line of version 1 that is too long or not as it should be.
-    #[error("the PROXY header of version 1 is malformed")]
+    #[error("the PROXY v1 header is malformed")]
     Line,
     /// A version, command or family that does not exist.
-    #[error("the PROXY header of version 2 has an unknown version, command or family")]
+    #[error("the PROXY v2 header has an unknown version, command or family")]
     Unknown,
     /// Above the limit.
-    #[error("the PROXY header of version 2 has {0} bytes")]
+    #[error("the PROXY v2 header has {0} bytes")]
     TooLong(usize),
     /// Addresses or additions are cut off by the header's own length.
-    #[error("the PROXY header of version 2 is shorter than what it says it has")]
+    #[error("the PROXY v2 header is shorter than its declared length")]
     CutOff,
 }
 

@@ -178,7 +178,7 @@ impl AsyncRead for Metered {
         let left = match &this.allowance {
             Allowance::Unlimited => return socket.poll_read(cx, buffer),
             Allowance::Handshake(0) => {
-                let error = "the client sends too much before the handshake is done";
+                let error = "the client sent too much before the handshake finished";
                 return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, error)));
             }
             Allowance::Connect(0) | Allowance::LargeConnect(0) => return Poll::Pending,

@@ -232,7 +232,7 @@ async fn read_request(stream: &mut Carrier) -> Result<(Response, Vec<u8>), Upgra
         let mut part = (&mut *stream).take(u64::try_from(room).unwrap_or(0));
         if part.read_buf(&mut head).await? == 0 {
             return Err(match room {
-                0 => refused(StatusCode::BAD_REQUEST, "the head of the request is above 8 KiB"),
+                0 => refused(StatusCode::BAD_REQUEST, "the request headers exceed 8 KiB"),
                 _ => io::Error::from(io::ErrorKind::UnexpectedEof).into(),
             });
         }
@@ -245,14 +245,14 @@ async fn read_request(stream: &mut Carrier) -> Result<(Response, Vec<u8>), Upgra
             Ok(None) => (),
             Ok(Some((length, request))) => {
                 let response = create_response(&request).map_err(|_| {
-                    refused(StatusCode::BAD_REQUEST, "this is no upgrade to WebSocket version 13")
+                    refused(StatusCode::BAD_REQUEST, "this is not an upgrade to WebSocket version 13")
                 })?;
                 return Ok((check_request(&request, response)?, head.split_off(length)));
             }
             Err(_) => {
                 return Err(UpgradeError::Refused {
                     status: StatusCode::BAD_REQUEST,
-                    problem: "this is no request for a WebSocket",
+                    problem: "this is not a WebSocket request",
                     instead: WrongProtocol::of(&head, Spoken::WebSocket),
                 });
             }

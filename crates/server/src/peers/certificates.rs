@@ -108,7 +108,7 @@ pub async fn watch(
             Some(News::Replaced) => {
                 metrics.certificates_replaced.add(1);
                 diagnostics.events.note(&NodeEvent::CertificatesReplaced(PEER.to_owned()));
-                tracing::info!("links between nodes begin with a new certificate from now on");
+                tracing::info!("new links between nodes now use the new certificate");
             }
             Some(News::Kept(error)) => {
                 metrics.certificates_kept.add(1);

@@ -70,7 +70,7 @@ pub enum JoinError {
     #[error("ask to join: {0}")]
     Peer(#[from] PeerError),
     /// The answer makes no sense.
-    #[error("the answer to a join request does not decode")]
+    #[error("the answer to a join request cannot be decoded")]
     Malformed,
     /// Control says no.
     #[error("the cluster refuses this node: {0}")]
@@ -108,10 +108,10 @@ async fn ask(
 ) -> Result<Joined, JoinError> {
     let (mut connection, hello) = links.open_join(own, name, address).await?;
     if hello.is_fresh() {
-        return Err(PeerError::Refused("it is fresh itself").into());
+        return Err(PeerError::Refused("it is not in a cluster yet either").into());
     }
     if cluster.is_some_and(|cluster| cluster != hello.cluster_id) {
-        return Err(PeerError::Refused("it is of another cluster than this node was").into());
+        return Err(PeerError::Refused("it is not in this node's former cluster").into());
     }
     let payload = serde_json::to_vec(request).map_err(|_| JoinError::Malformed)?;
     connection.write(FrameKind::JoinRequest, &payload).await?;
@@ -144,9 +144,10 @@ pub async fn answer(
     {
         return reply(connection, Err(why), None, Vec::new()).await;
     }
-    let receiver = joins.register(hello.disk).ok_or(PeerError::Refused("too many nodes ask to join"))?;
+    let receiver =
+        joins.register(hello.disk).ok_or(PeerError::Refused("too many nodes are asking to join"))?;
     inbox.report(Event::Join(Box::new(record_of(&hello, &request))));
-    let undecided = || (Err("control did not decide in time: ask again".to_owned()), Vec::new());
+    let undecided = || (Err("control did not decide in time: retry".to_owned()), Vec::new());
     let decided = tokio::time::timeout(JOIN_TIMEOUT, receiver).await;
     let (decision, peers) = decided.ok().and_then(Result::ok).unwrap_or_else(undecided);
     let founding = decision.is_ok().then(|| founding.clone());
@@ -179,12 +180,12 @@ async fn is_where_it_says(links: &Links, hello: &Hello, request: &JoinRequest) -
     match links.probe(&hello.name, address).await {
         Ok(found) if found.disk == hello.disk || hex(&found.disk) == request.answers_as => Ok(()),
         Ok(_) => Err(format!(
-            "{address}, which this node gives as its own address, is that of the member {}: copied files need another node.name and \
-             peer.advertise",
+            "{address}, which this node advertises, belongs to the member {}: copied files need a different \
+             node.name and peer.advertise",
             hello.name
         )),
         Err(error) => Err(format!(
-            "there is a member {} already, and nobody answers at {address}, which this node gives as its own address: {error}",
+            "there is already a member {}, and nothing answers at {address}, which this node advertises: {error}",
             hello.name
         )),
     }

@@ -212,7 +212,7 @@ impl LinkReceiver for PeerReceiver {
                     Err(error) => return error,
                 };
                 if !self.frames(peer, link, frames).await {
-                    return PeerError::Refused("it sent a message that makes no sense");
+                    return PeerError::Refused("it sent an invalid message");
                 }
             }
         })
@@ -249,7 +249,7 @@ impl LinkReceiver for PeerReceiver {
             let context = self.context.get().and_then(Weak::upgrade);
             let (Some(context), Some(parts)) = (context, self.parts.get()) else { return };
             if let Err(error) = views::serve_peer(&context.backup_views, parts, &mut connection).await {
-                tracing::warn!(peer = peer.0, %error, "a peer that takes a backup did not get all of it");
+                tracing::warn!(peer = peer.0, %error, "cannot send a complete backup part to a peer");
                 let _told_if_it_listens =
                     connection.write(FrameKind::BackupRefused, error.to_string().as_bytes()).await;
             }
@@ -271,7 +271,7 @@ impl LinkReceiver for PeerReceiver {
                 )
                 .await
             {
-                tracing::debug!(%error, "a node that asks for damaged records got no answer");
+                tracing::debug!(%error, "cannot answer a request for damaged records");
             }
             connection.close().await;
         })
@@ -296,7 +296,7 @@ impl LinkReceiver for PeerReceiver {
             )
             .await
             {
-                tracing::warn!(%name, %error, "a node that asks to join got no answer");
+                tracing::warn!(%name, %error, "cannot answer a join request");
             }
         })
     }

@@ -137,7 +137,7 @@ impl RepairPeers {
                 group,
                 log_index = index,
                 from,
-                "damaged records written again, this one last"
+                "damaged records repaired; the last one is shown"
             );
         }
     }
@@ -200,7 +200,7 @@ fn ask_all(runtime: &tokio::runtime::Runtime, links: &Weak<Links>, questions: &R
                 Answer::Asked(payloads)
             }
             Err(error) => {
-                tracing::debug!(peer = name, %error, "a node cannot be asked for a damaged record");
+                tracing::debug!(peer = name, %error, "cannot fetch a damaged record from a node");
                 Answer::Unreachable
             }
         };
@@ -253,7 +253,7 @@ async fn exchange_all(
 
 async fn read_answer(connection: &mut PeerConnection) -> Result<Option<Payload>, PeerError> {
     let mut head = expect(connection.read(REPAIR_CHUNK_BYTES * 2).await?)?;
-    let malformed = PeerError::Refused("its answer about a damaged record does not decode");
+    let malformed = PeerError::Refused("its answer about a damaged record cannot be decoded");
     if head.len() != ANSWER_HEAD_BYTES {
         return Err(malformed);
     }
@@ -267,20 +267,21 @@ async fn read_answer(connection: &mut PeerConnection) -> Result<Option<Payload>,
     while payload.len() < total {
         let chunk = expect(connection.read(REPAIR_CHUNK_BYTES * 2).await?)?;
         if chunk.is_empty() {
-            return Err(PeerError::Refused("its answer about a damaged record is cut short"));
+            return Err(PeerError::Refused("its answer about a damaged record is truncated"));
         }
         payload.extend_from_slice(&chunk);
     }
     let payload = payload.freeze();
     let middle = total.checked_sub(context_bytes).filter(|_| payload.len() == total);
-    let middle = middle.ok_or(PeerError::Refused("its answer about a damaged record has another length"))?;
+    let middle =
+        middle.ok_or(PeerError::Refused("its answer about a damaged record has the wrong length"))?;
     Ok(Some(Payload { data: payload.slice(..middle), context: payload.slice(middle..) }))
 }
 
 fn expect(frame: crate::net::frame::Frame) -> Result<Bytes, PeerError> {
     match frame.kind {
         FrameKind::RepairAnswer => Ok(frame.payload),
-        _ => Err(PeerError::Refused("it sent a frame that does not belong here")),
+        _ => Err(PeerError::Refused("it sent an unexpected frame")),
     }
 }
 
@@ -318,7 +319,7 @@ pub async fn serve(
         let mut question = frame.payload;
         let is_known = matches!(frame.kind, FrameKind::RepairRequest | FrameKind::StateRequest);
         if !is_known || question.len() != QUESTION_BYTES {
-            return Err(PeerError::Refused("it asks for no damaged record"));
+            return Err(PeerError::Refused("its request is not for a damaged record"));
         }
         let (group, index) = (question.get_u32_le(), question.get_u64_le());
         if frame.kind == FrameKind::StateRequest {
@@ -367,7 +368,7 @@ async fn give_state(
             tracing::info!(
                 group = group.0,
                 log_index = mark.index,
-                "a node that starts has the state of a group from here"
+                "sent a group's state to a starting node"
             );
             Ok(())
         }
@@ -405,7 +406,7 @@ pub async fn fetch_state(
             if let Some(begun) = progress.group() {
                 let _cleaned_or_ended = spawn_blocking(move || install.give_up(begun)).await;
             }
-            failed.and(Err(SnapshotError::Content("it is another state than was asked for")))
+            failed.and(Err(SnapshotError::Content("it is not the requested state")))
         }
     }
 }

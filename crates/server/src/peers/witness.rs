@@ -46,7 +46,7 @@ pub async fn ask_all(links: &Arc<Links>, places: Vec<(String, String)>) -> Vec<(
         match answered {
             Ok((name, Ok(witness))) => witnesses.push((name, witness)),
             Ok((name, Err(error))) => {
-                tracing::debug!(peer = name, %error, "a node cannot say what it has seen of this one");
+                tracing::debug!(peer = name, %error, "cannot ask a node for its record of this one");
                 silent.push(name);
             }
             Err(_) => {}
@@ -55,7 +55,7 @@ pub async fn ask_all(links: &Arc<Links>, places: Vec<(String, String)>) -> Vec<(
     if !silent.is_empty() {
         tracing::info!(
             nodes = silent.join(" "),
-            "these nodes cannot be asked whether this disk is the last one of the node"
+            "cannot ask these nodes whether this disk holds the node's latest state"
         );
     }
     witnesses
@@ -65,7 +65,7 @@ async fn ask(links: &Arc<Links>, name: &str, address: &str) -> Result<Witness, P
     let mut connection = links.open_repair(name, address).await?;
     connection.write(FrameKind::WitnessRequest, &[]).await?;
     let frame = connection.read(WITNESS_BYTES_MAX).await?;
-    let malformed = PeerError::Refused("its answer about this node does not decode");
+    let malformed = PeerError::Refused("its answer about this node cannot be decoded");
     if frame.kind != FrameKind::WitnessAnswer {
         return Err(malformed);
     }
@@ -94,7 +94,7 @@ pub async fn answer(
     let witness = match inbox {
         Some(inbox) => look(inbox, move |node, _| node.witness_of(from))
             .await
-            .map_err(|_| PeerError::Refused("this node ends"))?,
+            .map_err(|_| PeerError::Refused("this node is stopping"))?,
         None => Witness::default(),
     };
     let of_group = |of: &GroupWitness| -> GroupAnswer {

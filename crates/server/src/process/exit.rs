@@ -40,7 +40,7 @@ impl ExitCode {
 
 /// Ends the process at once, without flushing or answering anything.
 pub fn stop_now(code: ExitCode, reason: &str) -> ! {
-    tracing::error!(exit_code = code.number(), reason, "the node stops at once");
+    tracing::error!(exit_code = code.number(), reason, "the node is stopping immediately");
     std::process::exit(code.number());
 }
 
@@ -49,8 +49,8 @@ pub fn stop_removed() -> ! {
     let code = ExitCode::Removed.number();
     tracing::warn!(
         exit_code = code,
-        "this node was removed from its cluster: it stops, and does not start again with this data folder; with an empty one it \
-         joins as a new node"
+        "this node was removed from its cluster: it is stopping and will not start again with this data \
+         folder; with an empty one it joins as a new node"
     );
     std::process::exit(code);
 }

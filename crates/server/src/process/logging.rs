@@ -37,7 +37,7 @@ struct State {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LogLevelError {
     /// It is no filter.
-    #[error("\"{filter}\" is no filter: {problem}")]
+    #[error("\"{filter}\" is not a valid filter: {problem}")]
     Filter {
         /// As given.
         filter: String,
@@ -84,9 +84,9 @@ impl LogLevel {
     pub fn reopen(&self) {
         match self.file.reopen() {
             Ok(None) => {}
-            Ok(Some(file)) => tracing::info!(file = %file.display(), "the log goes on in a new file"),
+            Ok(Some(file)) => tracing::info!(file = %file.display(), "log file reopened"),
             Err(error) => {
-                tracing::warn!(%error, "the log file cannot be opened again: the log goes on in the old one");
+                tracing::warn!(%error, "cannot reopen the log file: logging continues in the old one");
             }
         }
     }
@@ -108,7 +108,7 @@ impl LogLevel {
         parse(filter)?;
         match &self.put {
             Some(_) => Ok(()),
-            None => Err(LogLevelError::NotOurs("whoever started it has set it up".to_owned())),
+            None => Err(LogLevelError::NotOurs("the embedding program controls logging".to_owned())),
         }
     }
 

@@ -164,7 +164,7 @@ impl Network {
                 let tls = PeerTls::load(peer)?;
                 certificate_expiry_s = Some(tls.expires_at_s());
                 if let Err(error) = tls.check(&config.node.name) {
-                    tracing::warn!(%error, "no link between nodes can begin until there is another certificate in [peer]");
+                    tracing::warn!(%error, "no link between nodes can be established until the certificate in [peer] is replaced");
                 }
                 let links = Links::new(
                     local.clone(),
@@ -204,7 +204,7 @@ fn memory_limit(config: &Config) -> Option<u64> {
     let budget_bytes = config.limits.memory_bytes.or_else(memory::limit_of_system);
     if budget_bytes.is_none() {
         tracing::warn!(
-            "no limit of memory is known, so the node does not notice when it runs short: set limits.memory_bytes"
+            "no memory limit is known, so the node cannot detect low memory: set limits.memory_bytes"
         );
     }
     budget_bytes

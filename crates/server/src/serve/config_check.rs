@@ -40,7 +40,7 @@ pub async fn watch(file: Arc<Path>, metrics: Arc<Metrics>, diagnostics: Arc<Diag
         if let (Some(fault), false) = (&found, is_wrong) {
             tracing::warn!(
                 fault,
-                "the configuration on disk is wrong: the node would not start again with it"
+                "the configuration on disk is invalid: the node would not start again with it"
             );
         }
         metrics.configuration_broken.set(u64::from(found.is_some()));

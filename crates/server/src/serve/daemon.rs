@@ -243,7 +243,8 @@ fn tell_differences(settings: &Settings, config: &Config) {
         differences.iter().map(|(key, in_force, configured)| format!("{key}: {in_force}, not {configured}"));
     tracing::warn!(
         in_force = told.collect::<Vec<_>>().join("; "),
-        "settings of the whole cluster stay as they are, whatever the configuration says; `quorate cluster limits` changes those of [limits]"
+        "cluster-wide settings keep their stored values and ignore the configuration; \
+         `quorate cluster limits` changes those in [limits]"
     );
 }
 

@@ -22,7 +22,7 @@ pub enum StartError {
     #[error(transparent)]
     Boot(#[from] BootError),
     /// What was recovered does not fit together.
-    #[error("start from what is on disk: {0}")]
+    #[error("start from the state on disk: {0}")]
     Node(#[from] quorate_node::StartError),
     /// A thread cannot be started.
     #[error("start a thread: {0}")]

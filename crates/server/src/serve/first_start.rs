@@ -63,7 +63,7 @@ impl FirstStart<'_> {
         match bootstrap::agree(links, &self.own, self.settings, self.waiting).await {
             Ok(members) => Ok(FirstState::Founded(members)),
             Err(FoundingError::Unknown { cluster }) => {
-                tracing::info!(cluster, "the cluster runs and does not know this disk: asking to join");
+                tracing::info!(cluster, "the cluster is running and does not know this disk: asking to join");
                 Ok(FirstState::Joined(Box::new(self.join(links).await)))
             }
             Err(error) => Err(error.into()),
@@ -88,7 +88,7 @@ impl FirstStart<'_> {
                 Err(error) => error.to_string(),
             };
             if told != error {
-                tracing::warn!(error, "the cluster does not let the node join yet: asking again");
+                tracing::warn!(error, "the cluster does not let the node join yet: retrying");
                 self.waiting.tell(format!("the cluster does not let the node join yet: {error}"));
                 told = error;
             }
@@ -107,14 +107,17 @@ impl FirstStart<'_> {
                 let founding = Founding::new(self.settings.clone(), &members);
                 folder.found(founding.clone(), &self.config.storage)?;
                 if let Some(backup) = founding.settings().restored() {
-                    tracing::info!(backup, "the cluster goes on with the state of a backup");
+                    tracing::info!(backup, "the cluster starts from a restored backup");
                 }
                 tracing::info!(members = members.len(), cluster_id = %hex(&founding.cluster_id()), "cluster founded");
                 Ok((founding, Vec::new()))
             }
             FirstState::Joined(joined) => {
                 folder.take_identity(joined.id, joined.founding.clone(), &self.config.storage)?;
-                tracing::info!(node_id = joined.id.0, "node has joined and waits for its first snapshot");
+                tracing::info!(
+                    node_id = joined.id.0,
+                    "node has joined and is waiting for its first snapshot"
+                );
                 Ok((joined.founding, joined.peers))
             }
         }

@@ -87,7 +87,8 @@ impl Recovery<'_> {
             tracing::error!(
                 reason,
                 node_id = folder.identity.node_id,
-                "the node's state is damaged: it will join its cluster anew; nothing is moved until it may"
+                "the node's state is damaged: it will rejoin its cluster; no data is moved until it is \
+                 allowed to join"
             );
             folder.give_up(&reason)?;
         }
@@ -118,7 +119,7 @@ impl Recovery<'_> {
             given_up = damaged.node_id(),
             node_id = joined.id.0,
             kept_in = damaged.folder(),
-            "the node has joined anew, and waits for its first snapshot; its damaged state is kept for analysis"
+            "the node has rejoined and is waiting for its first snapshot; its damaged state is kept for analysis"
         );
         let recovered = folder.recover(self.founding, storage)?;
         Ok((recovered, joined.peers))
@@ -137,7 +138,7 @@ impl Recovery<'_> {
             Err(error) => {
                 tracing::info!(
                     reason = chain(&error),
-                    "the damaged state has no log that others could have records from"
+                    "the damaged state has no log from which to serve records to other nodes"
                 );
                 None
             }
@@ -195,10 +196,9 @@ impl Recovery<'_> {
                 tracing::warn!(
                     entries = waiting.len(),
                     first = first.unwrap_or_default(),
-                    "damaged entries cannot be had yet: the node waits until the other nodes can be asked"
+                    "damaged entries cannot be fetched yet: waiting for the other nodes"
                 );
-                let what =
-                    "damaged entries cannot be had yet: the node waits until the other nodes can be asked";
+                let what = "damaged entries cannot be fetched yet: waiting for the other nodes";
                 self.waiting.tell(what.to_owned());
                 told = true;
             }
@@ -234,12 +234,12 @@ impl Recovery<'_> {
                 Ok(Some(mark)) => mark,
                 Ok(None) => continue,
                 Err(error) => {
-                    tracing::debug!(peer = name, %error, "a node cannot be asked for the state of a group");
+                    tracing::debug!(peer = name, %error, "cannot fetch a group's state from a node");
                     continue;
                 }
             };
             if let Err(error) = install.commit(entry.group, &mark) {
-                tracing::warn!(group = entry.group, %error, "the state of a group is not taken");
+                tracing::warn!(group = entry.group, %error, "cannot install a group's fetched state");
                 continue;
             }
             self.metrics.snapshots_installed.add(1);
@@ -248,7 +248,7 @@ impl Recovery<'_> {
                 lost = entry.index,
                 log_index = mark.index,
                 from = name,
-                "nobody has a damaged entry any more: the state of its group was taken from a node that is further"
+                "no node still has a damaged entry: its group's state was fetched from a node that is further ahead"
             );
             return recovered.restore_again(group);
         }
@@ -299,7 +299,7 @@ impl Recovery<'_> {
 /// What is to be told of a node that has joined anew.
 pub fn event(damaged: &Damaged) -> NodeEvent {
     NodeEvent::Rejoined(format!(
-        "The node was node {} and has joined anew, because its state was damaged: {}. What is left of it is kept in {}.",
+        "The node was node {} and has rejoined because its state was damaged: {}. The damaged state is kept in {}.",
         damaged.node_id(),
         damaged.reason(),
         damaged.folder()

@@ -27,7 +27,7 @@ impl ServiceManager {
         let socket = variable("NOTIFY_SOCKET").filter(|name| !name.is_empty()).and_then(|name| {
             let connected = connect(&name);
             if let Err(error) = &connected {
-                tracing::warn!(%error, "the service manager cannot be told of the node: see NOTIFY_SOCKET");
+                tracing::warn!(%error, "cannot notify the service manager: check NOTIFY_SOCKET");
             }
             connected.ok()
         });
@@ -66,7 +66,7 @@ impl ServiceManager {
         if let Some(socket) = &self.socket
             && let Err(error) = socket.send(text.as_bytes())
         {
-            tracing::debug!(%error, "the service manager does not take a message");
+            tracing::debug!(%error, "the service manager did not accept a notification");
         }
     }
 }

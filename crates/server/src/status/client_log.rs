@@ -113,7 +113,7 @@ impl ClientLog {
             address,
             listener,
             reason,
-            "messages of a client wait without an acknowledgement"
+            "a client's messages wait without an acknowledgement"
         );
     }
 
@@ -148,7 +148,7 @@ impl ClientLog {
                 ends,
                 refusals,
                 waits,
-                "lines about clients were left out: they came too fast; `quorate log-level debug` shows all"
+                "client log lines were left out by the rate limit; `quorate log-level debug` shows all"
             );
         }
     }

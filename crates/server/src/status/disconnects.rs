@@ -76,8 +76,8 @@ impl Contest {
         // A long one would leave no room for the addresses.
         let client_id: String = self.client_id.chars().take(100).collect();
         format!(
-            "Client identifier {client_id:?} was taken over {} times within a minute, between {}: two programs use it, or one \
-             connects again without closing. Give each program its own.",
+            "Client identifier {client_id:?} was taken over {} times within a minute, between {}: two \
+             programs use it, or one reconnects without closing. Give each program its own identifier.",
             self.takeovers,
             self.addresses.join(" and ")
         )

@@ -177,31 +177,31 @@ impl NodeEvent {
             NodeEvent::Started => "The node has started.".to_owned(),
             NodeEvent::LeadershipGained(group, term) => format!("Leads group {group} in term {term}."),
             NodeEvent::LeadershipLost(group, term) => {
-                format!("Leads group {group} no longer, in term {term}.")
+                format!("No longer leads group {group}, in term {term}.")
             }
             NodeEvent::MembersChanged(group, members) => format!("Members of group {group}: {members}."),
             NodeEvent::NodeUp(node) => format!("Control counts node {} as running.", node.0),
             NodeEvent::NodeDown(node) => format!("Control declared node {} down.", node.0),
             NodeEvent::PeerReachable(node) => format!("The link to node {} is up.", node.0),
             NodeEvent::PeerUnreachable(node) => format!("The link to node {} is down.", node.0),
-            NodeEvent::LeaseLost => "The lease ran out: nothing is acknowledged.".to_owned(),
+            NodeEvent::LeaseLost => "The lease expired: nothing is acknowledged.".to_owned(),
             NodeEvent::LeaseRegained => "The node holds its lease again.".to_owned(),
             NodeEvent::Ready => "The node is ready.".to_owned(),
             NodeEvent::NotReady(clauses) => format!("The node is not ready: {}.", clauses.join(", ")),
             NodeEvent::DrainBegun(grace_s) => {
-                format!("An operator takes the node out of service; clients may stay for {grace_s} s.")
+                format!("An operator is taking the node out of service; clients may stay for {grace_s} s.")
             }
             NodeEvent::DrainEnded => "The node is in service again.".to_owned(),
-            NodeEvent::LeadershipUnwanted => "An operator wants the node to lead no group.".to_owned(),
+            NodeEvent::LeadershipUnwanted => "An operator told the node to lead no group.".to_owned(),
             NodeEvent::LeadershipWanted => "The node may lead groups again.".to_owned(),
             NodeEvent::Stopping => "The node was told to stop.".to_owned(),
             NodeEvent::DiskFull => {
-                "The disk is full: nothing is acknowledged until there is room.".to_owned()
+                "The disk is full: nothing is acknowledged until space is freed.".to_owned()
             }
-            NodeEvent::DiskLow(shortage) => format!("No message of a client is taken in: {shortage}."),
-            NodeEvent::DiskEnough => "The disk has room again: messages are taken in.".to_owned(),
-            NodeEvent::DiskSlow(time) => format!("One sync of the log takes {} ms.", time.as_millis()),
-            NodeEvent::DiskRecovered => "The log is written as usual again.".to_owned(),
+            NodeEvent::DiskLow(shortage) => format!("Client messages are not accepted: {shortage}."),
+            NodeEvent::DiskEnough => "The disk has space again: messages are accepted.".to_owned(),
+            NodeEvent::DiskSlow(time) => format!("A log sync is taking {} ms.", time.as_millis()),
+            NodeEvent::DiskRecovered => "Log writes are back to normal.".to_owned(),
             NodeEvent::CertificatesReplaced(listener) => {
                 format!("New certificates of listener {listener} are in force.")
             }
@@ -212,7 +212,8 @@ impl NodeEvent {
             NodeEvent::Refused(reason, count) => format!("{count} connections were refused: {reason}."),
             NodeEvent::Contested(contest) => contest.text(),
             NodeEvent::ConfigurationApplied(keys) if keys.is_empty() => {
-                "The configuration was read again: nothing has changed that counts now.".to_owned()
+                "The configuration was reloaded: nothing has changed that applies without a restart."
+                    .to_owned()
             }
             NodeEvent::ConfigurationApplied(keys) => format!("In force now: {}.", keys.join(", ")),
             NodeEvent::ConfigurationRefused(error) => format!("The configuration was refused: {error}."),

@@ -57,8 +57,8 @@ impl fmt::Display for Shortage {
         let (free, needed) = (self.free_bytes >> 20, self.needed_bytes >> 20);
         write!(
             f,
-            "{free} MiB are free on the disk of the data, and storage.disk_soft_bytes asks for {needed} MiB until messages are \
-             taken in again"
+            "{free} MiB are free on the data disk; storage.disk_soft_bytes requires {needed} MiB before \
+             messages are accepted again"
         )
     }
 }
@@ -66,8 +66,8 @@ impl fmt::Display for Shortage {
 /// There is no file left for a client.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error(
-    "of {files_max} files that the process may have open, the last {FILES_RESERVED} are kept for the node itself: raise its limit \
-     of open files (ulimit -n, LimitNOFILE)"
+    "the last {FILES_RESERVED} of {files_max} file descriptors are reserved for the node itself: raise its \
+     limit of open files (ulimit -n, LimitNOFILE)"
 )]
 pub struct NoFiles {
     /// Files that the process may have open.
@@ -116,7 +116,7 @@ impl Headroom {
         (free != u64::MAX).then(|| {
             let (free, least) = (free >> 20, DISK_FREE_BYTES_MIN >> 20);
             format!(
-                "{free} MiB are free on the disk of the data, fewer than {least} MiB: the next checkpoint may not fit"
+                "{free} MiB are free on the data disk, less than {least} MiB: the next checkpoint may not fit"
             )
         })
     }
@@ -195,7 +195,7 @@ mod tests {
         assert!(look(100, 99));
         let text = headroom.shortage().unwrap().to_string();
         assert!(
-            text.starts_with("99 MiB are free") && text.contains("storage.disk_soft_bytes asks for 125 MiB")
+            text.starts_with("99 MiB are free") && text.contains("storage.disk_soft_bytes requires 125 MiB")
         );
         headroom.note_disk(u64::MAX);
         assert_eq!(headroom.shortage(), None);

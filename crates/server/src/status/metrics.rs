@@ -47,25 +47,25 @@ const REASONS: [(DropReason, &str); 11] = [
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Refusal {
     /// The listener has as many as it may.
-    #[error("the listener is at its limit of connections")]
+    #[error("the listener is at its connection limit")]
     ConnectionsMax,
     /// As many have not sent their CONNECT as may, on the listener or on the node.
     #[error("too many connections have not sent their CONNECT")]
     HandshakesMax,
     /// The same, for the client's address.
-    #[error("too many connections of this address have not sent their CONNECT")]
+    #[error("too many connections from this address have not sent their CONNECT")]
     AddressHandshakesMax,
     /// They come too fast.
-    #[error("connections come faster than the listener allows")]
+    #[error("connections arrive faster than the listener allows")]
     ConnectRate,
     /// They come too fast from the client's address.
-    #[error("connections of this address come faster than the listener allows")]
+    #[error("connections from this address arrive faster than the listener allows")]
     AddressConnectRate,
     /// The listener speaks the PROXY protocol, and this is no proxy.
-    #[error("the address is not trusted to speak the PROXY protocol")]
+    #[error("the address is not trusted to use the PROXY protocol")]
     ProxyUntrusted,
     /// The process has as many files open as clients may take.
-    #[error("the rest of the files that may be open are kept for the node itself")]
+    #[error("the remaining file descriptors are reserved for the node itself")]
     OpenFiles,
 }
 

@@ -63,7 +63,8 @@ impl SplitCluster {
     pub fn trouble(&self) -> Option<String> {
         if *self.standing.lock() == Standing::Asking {
             return Some(
-                "the other nodes of cluster.bootstrap are asked which cluster they are in".to_owned(),
+                "the node is asking the other nodes in cluster.bootstrap which cluster they are in"
+                    .to_owned(),
             );
         }
         self.finding().map(|(message, remedy)| format!("{message}; {remedy}"))
@@ -75,8 +76,8 @@ impl SplitCluster {
         let Standing::WrongCluster(sides) = &*standing else { return None };
         let (own, right) = sides.as_ref();
         let message = format!(
-            "this node is in {own}, and the nodes of its configuration are in {right}: it takes no clients, because nothing goes from \
-             one cluster to the other"
+            "this node is in {own}, but the nodes in its configuration are in {right}: it takes no clients, \
+             because messages do not pass between clusters"
         );
         Some((message, self.remedy.lock().clone()))
     }
@@ -84,10 +85,9 @@ impl SplitCluster {
     /// Listed nodes that are in another cluster than this one, which is the right one: a sentence for each cluster.
     pub fn strays(&self) -> Vec<String> {
         match &*self.standing.lock() {
-            Standing::Right(others) => others
-                .iter()
-                .map(|side| format!("Of the nodes in cluster.bootstrap, some are in {side}."))
-                .collect(),
+            Standing::Right(others) => {
+                others.iter().map(|side| format!("Some nodes in cluster.bootstrap are in {side}.")).collect()
+            }
             Standing::Asking | Standing::WrongCluster(_) => Vec::new(),
         }
     }

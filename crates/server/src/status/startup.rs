@@ -7,7 +7,7 @@ pub struct StartupStatus(Mutex<String>);
 
 impl Default for StartupStatus {
     fn default() -> Self {
-        StartupStatus(Mutex::new("it reads its data".to_owned()))
+        StartupStatus(Mutex::new("it is reading its data".to_owned()))
     }
 }
 

@@ -49,9 +49,9 @@ pub async fn run(watch: FolderWatch) {
         if let Ok(Some(loss)) = tokio::task::spawn_blocking(move || look.loss()).await {
             let path = watch.path.display();
             let reason = format!(
-                "the data folder {path} {loss} while the node ran, and what is written to it now would be lost. If it was moved, move \
-                 it back before the next start. If it is gone, start the node with an empty one: it joins anew, and gets its data from \
-                 the others"
+                "the data folder {path} {loss} while the node ran, so further writes would be lost. If it \
+                 was moved, move it back before the next start. If it is gone, start the node with an empty \
+                 one: it rejoins and gets its data from the others"
             );
             stop_now(ExitCode::Disk, &reason);
         }

@@ -56,13 +56,13 @@ fn tell(context: &WatchContext, before: Intake, free_bytes: u64) {
                 free_bytes,
                 needed_bytes = shortage.needed_bytes,
                 setting = "storage.disk_soft_bytes",
-                "the disk has little room left: no message is taken in until there is more"
+                "disk space is low: messages are not accepted until space is freed"
             );
         }
         None => {
             context.metrics.disk_low.set(0);
             context.diagnostics.events.note(&NodeEvent::DiskEnough);
-            tracing::info!(free_bytes, "the disk has room again: messages are taken in");
+            tracing::info!(free_bytes, "the disk has space again: messages are accepted");
         }
     }
 }

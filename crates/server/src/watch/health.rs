@@ -69,7 +69,7 @@ impl Health {
                 }));
             }
             None if self.heartbeat.waits_for_disk() => {
-                clauses.push(Clause::failed("worker", "the node's worker waits for its disk"));
+                clauses.push(Clause::failed("worker", "the node's worker is waiting for its disk"));
             }
             None => clauses.push(Clause::failed("worker", "the node's worker does not answer in time")),
         }
@@ -121,7 +121,7 @@ impl Health {
 fn disk_trouble(metrics: &Metrics, headroom: &Headroom) -> Option<String> {
     let underway = metrics.sync_underway().filter(|taken| *taken >= DISK_STALLED);
     if metrics.log_waits_for_space.value() > 0 {
-        Some("the disk is full: nothing is acknowledged until there is room".to_owned())
+        Some("the disk is full: nothing is acknowledged until space is freed".to_owned())
     } else if let Some(taken) = underway {
         Some(format!("a write to the log has been underway for {:.1} s", taken.as_secs_f64()))
     } else if metrics.log_fsync_time.counts().is_empty() {

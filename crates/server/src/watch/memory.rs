@@ -64,17 +64,17 @@ fn tell(memory: &Memory, pressure: Pressure) {
             tracing::info!(
                 used_bytes,
                 budget_bytes,
-                "there is memory again: publishers are read as fast as they send"
+                "memory has recovered: publishers are no longer throttled"
             );
         }
         Pressure::High => {
-            tracing::warn!(used_bytes, budget_bytes, "memory is short: publishers are read slowly");
+            tracing::warn!(used_bytes, budget_bytes, "memory is short: publishers are throttled");
         }
         Pressure::Full => {
             tracing::warn!(
                 used_bytes,
                 budget_bytes,
-                "nearly no memory is left: clients and messages are refused"
+                "almost out of memory: clients and messages are refused"
             );
         }
     }

@@ -49,7 +49,7 @@ pub async fn run(context: Arc<WatchContext>, log: Arc<LogLevel>) {
         let readiness = context.health.judge(ask_own(&context.inbox, Question::Readiness).await);
         let now = context.clock.now();
         if let Some(filter) = log.look(now) {
-            tracing::info!(filter, "the log's filter is the one before again");
+            tracing::info!(filter, "previous log filter restored");
             context.diagnostics.events.note(&NodeEvent::LogLevelChanged(filter));
         }
         context.diagnostics.history.remember(Sample::at(&context.metrics, now));
@@ -67,12 +67,7 @@ async fn tell_contests(context: &WatchContext, now: Duration) {
         find_rival(&context.inquiry, &mut contest).await;
         let (client_id, takeovers) = (contest.client_id.as_str(), contest.takeovers);
         let addresses = contest.addresses.join(", ");
-        tracing::warn!(
-            client_id,
-            takeovers,
-            addresses,
-            "connections take a client identifier from each other"
-        );
+        tracing::warn!(client_id, takeovers, addresses, "a client identifier is being taken over repeatedly");
         context.diagnostics.events.note(&NodeEvent::Contested(contest));
     }
 }

@@ -185,7 +185,7 @@ fn after(before: &Standing, looked: Standing, heard: &BTreeSet<String>) -> Stand
 
 /// The node is not apart any more: what its operators want of it counts again.
 async fn take_clients_again(context: &WatchContext) {
-    tracing::info!("this node is in the cluster that it is to be in");
+    tracing::info!("this node is in its configured cluster");
     let status = ask_own(&context.inbox, |answer| Question::Status { with_hash: false, answer }).await;
     let duty = status
         .and_then(|status| status.duties.iter().find(|duty| duty.node == status.id).map(|duty| duty.duty));
@@ -197,10 +197,7 @@ fn tell(context: &WatchContext, standing: &Standing) {
     match standing {
         Standing::WrongCluster(_) => {
             let reason = context.health.split.trouble().unwrap_or_default();
-            tracing::error!(
-                reason,
-                "this node is apart from the cluster that it is to be in, and takes no clients"
-            );
+            tracing::error!(reason, "this node is outside its configured cluster and takes no clients");
             let connections = context.metrics.connections();
             context.health.drain.departure.send_if_modified(|departure| {
                 let stays = *departure == Departure::Off;
@@ -212,7 +209,7 @@ fn tell(context: &WatchContext, standing: &Standing) {
         }
         Standing::Right(others) => {
             for other in others {
-                tracing::warn!(%other, "nodes of cluster.bootstrap are in another cluster than this node");
+                tracing::warn!(%other, "some nodes in cluster.bootstrap are in a different cluster from this node");
             }
         }
         Standing::Asking => (),
@@ -225,8 +222,9 @@ fn remedy(data_dir: &Path, own: &Fingerprint) -> String {
     let folder = folder.display();
     let kept = hex(own);
     format!(
-        "to have it join, stop it, move its data away (mv {folder} {folder}.{}) and start it again: what it has of its own stays there, \
-         and is not carried over; to keep it apart, take the other nodes out of its cluster.bootstrap",
+        "to make it join, stop it, move its data away (mv {folder} {folder}.{}) and start it again: its old \
+         data stays there and is not carried over; to keep it separate, remove the other nodes from its \
+         cluster.bootstrap",
         kept.get(..8).unwrap_or_default()
     )
 }

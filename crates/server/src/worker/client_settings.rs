@@ -81,7 +81,7 @@ pub fn client_config(config: &Config, settings: &Settings, budget: MemoryBudget)
         tracing::warn!(
             packet_bytes_max,
             configured_bytes,
-            "packets are limited to a sixty-fourth of the memory"
+            "packet size is limited to 1/64 of the memory budget"
         );
     }
     // What is so near to the largest packet of the protocol means that one: clients are told no limit then.

@@ -135,9 +135,9 @@ impl Drain {
         });
         match duty {
             Duty::Full => tracing::info!("in service"),
-            Duty::Follow => tracing::info!("an operator wants this node to lead nothing"),
+            Duty::Follow => tracing::info!("an operator has told this node to lead no group"),
             Duty::Drain { grace_s } => {
-                tracing::info!(connections, grace_s, "an operator takes this node out of service");
+                tracing::info!(connections, grace_s, "an operator has taken this node out of service");
             }
         }
     }

@@ -150,7 +150,7 @@ fn node_that_is_down_is_one_finding_with_all_its_replicas() {
     let mut status = healthy();
     down(&mut status);
     let found = of_node(&situation(&status, &[]));
-    assert_eq!(found[0].consequences, ["groups 0 to 2 have one replica less until n3 is back"]);
+    assert_eq!(found[0].consequences, ["groups 0 to 2 have one replica fewer until n3 is back"]);
     let few = |status: &mut NodeStatus| {
         let text = "2 replicas of 3: the cluster has too few nodes";
         status.violations = [1, 2].map(|id| violation(id, text)).into();
@@ -211,9 +211,9 @@ fn what_is_not_of_the_cluster_is_told_too() {
     let broken = |situation: &mut Situation<'_>| situation.configuration_fault = Some("line 3".to_owned());
     check(&[], |_| {}, broken, &["configuration_broken"], "would not start again");
     let kept = |situation: &mut Situation<'_>| situation.damaged_kept = 1;
-    check(&[], |_| {}, kept, &["damaged_state_kept"], "has joined anew");
+    check(&[], |_| {}, kept, &["damaged_state_kept"], "rejoined");
     let underway = |situation: &mut Situation<'_>| situation.sync_underway = Some(SECOND);
-    check(&[], |_| {}, underway, &["disk_slow"], "has not ended for 1000 ms");
+    check(&[], |_| {}, underway, &["disk_slow"], "has been pending for 1000 ms");
     let slow = |situation: &mut Situation<'_>| situation.sync_p99 = Some(SECOND);
     check(&[], |_| {}, slow, &["disk_slow"], "took 1000 ms");
     let dropped = |situation: &mut Situation<'_>| situation.dropped = (7, SECOND * 10);
@@ -221,7 +221,7 @@ fn what_is_not_of_the_cluster_is_told_too() {
     let closed = |situation: &mut Situation<'_>| {
         situation.closed_listeners = vec![("tcp".to_owned(), "it is full".to_owned())];
     };
-    check(&[], |_| {}, closed, &["listener_closed"], "Listener tcp lets nobody in: it is full.");
+    check(&[], |_| {}, closed, &["listener_closed"], "Listener tcp accepts no connections: it is full.");
     check(&["news"], |_| {}, |_| {}, &["news"], "Reason of news.");
 }
 
@@ -273,7 +273,7 @@ fn removal_is_told_and_the_drain_that_belongs_to_it_is_not() {
             }];
         }
     };
-    check(&["draining"], leaving(None), |_| {}, &["leaving"], "removes this node");
+    check(&["draining"], leaving(None), |_| {}, &["leaving"], "is removing this node");
     check(&[], leaving(Some("n9")), |_| {}, &["leaving"], "when n9 has joined");
 }
 

@@ -30,9 +30,7 @@ pub enum ContentError {
     #[error(transparent)]
     Format(#[from] FormatError),
     /// A chunk is not what was written.
-    #[error(
-        "the backup is damaged: the frame at byte {offset} holds a chunk that does not validate: {source}"
-    )]
+    #[error("the backup is damaged: the frame at byte {offset} holds an invalid chunk: {source}")]
     Chunk {
         /// Where the frame begins.
         offset: u64,
@@ -53,7 +51,7 @@ pub enum ContentError {
     #[error("the backup is damaged: at its end: {0}")]
     End(String),
     /// Taking it broke off.
-    #[error("taking the backup broke off, so it is not usable: {0}")]
+    #[error("the backup was interrupted and cannot be used: {0}")]
     BrokenOff(String),
 }
 
@@ -127,14 +125,14 @@ impl<R: Read> BackupContent<R> {
 
     fn part(&mut self, chunk: Chunk) -> Result<(u32, Part), &'static str> {
         if self.group >= self.groups {
-            return Err("the groups are complete, and another chunk comes");
+            return Err("a chunk follows the last group");
         }
         if chunk.group != self.group {
-            return Err("the chunk is of another group");
+            return Err("the chunk belongs to another group");
         }
         let underway = &mut self.underway;
         if chunk.number != underway.chunks {
-            return Err("the chunk has another number than the next one");
+            return Err("the chunk is out of sequence");
         }
         underway.chunks += 1;
         match chunk.content {
@@ -163,10 +161,10 @@ impl<R: Read> BackupContent<R> {
             }
             Content::End { mark, bodies, records } => {
                 if (bodies, records) != (underway.bodies, underway.records) {
-                    return Err("its end counts other bodies or records than came");
+                    return Err("its final counts do not match the bodies and records read");
                 }
                 if mark.index == 0 || underway.last_body.is_some_and(|last| last > mark.index) {
-                    return Err("its mark is not where the group stands");
+                    return Err("its mark does not match the group's position");
                 }
                 self.bodies += bodies;
                 self.records += records;
@@ -182,12 +180,12 @@ impl<R: Read> BackupContent<R> {
             return Err(ContentError::BrokenOff(why.clone()));
         }
         if self.group < self.groups || self.underway.chunks > 0 {
-            let text = format!("{} groups are complete, of {}", self.group, self.groups);
+            let text = format!("{} of {} groups are complete", self.group, self.groups);
             return Err(ContentError::End(text));
         }
         let (found, said) = ((self.group, self.bodies, self.records), (end.groups, end.bodies, end.records));
         if found != said {
-            let text = format!("it says {said:?} groups, bodies and records, and there are {found:?}");
+            let text = format!("it declares {said:?} groups, bodies and records, but contains {found:?}");
             return Err(ContentError::End(text));
         }
         Ok(())

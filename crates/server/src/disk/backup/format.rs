@@ -87,22 +87,22 @@ pub enum FormatError {
         source: std::io::Error,
     },
     /// It does not begin like one.
-    #[error("the file is not a backup: it does not begin as backups do")]
+    #[error("the file is not a backup: it has no backup header")]
     NotABackup,
     /// It is of a version that this program does not know.
-    #[error("the backup has version {version} of the format, and this program knows {VERSION}")]
+    #[error("the backup has format version {version}, but this program supports {VERSION}")]
     Version {
         /// Version.
         version: u8,
     },
     /// It ends too early.
-    #[error("the backup is cut off: the file ends at byte {offset}, before the backup does")]
+    #[error("the backup is cut off: the file ends early, at byte {offset}")]
     Truncated {
         /// Length of the file.
         offset: u64,
     },
     /// A frame is not what was written.
-    #[error("the backup is damaged: the frame at byte {offset} does not validate")]
+    #[error("the backup is damaged: the frame at byte {offset} is invalid")]
     Damaged {
         /// Where the frame begins.
         offset: u64,
@@ -198,7 +198,7 @@ impl<R: Read> BackupReader<R> {
         }
         match reader.frame()? {
             (offset, KIND_HEAD, payload) => Ok((reader, decode(offset, &payload)?)),
-            (offset, ..) => Err(out_of_place(offset, "is not a head, as the first one is")),
+            (offset, ..) => Err(out_of_place(offset, "is the first frame but not a head")),
         }
     }
 
@@ -221,7 +221,7 @@ impl<R: Read> BackupReader<R> {
             (offset, KIND_END, payload) => {
                 let end: BackupEnd = decode(offset, &payload)?;
                 if end.bytes != offset {
-                    return Err(out_of_place(offset, "is not where the backup says that it ends"));
+                    return Err(out_of_place(offset, "is not at the declared end of the backup"));
                 }
                 let after = self.offset;
                 match self.take(1) {
@@ -245,10 +245,10 @@ impl<R: Read> BackupReader<R> {
         let most = match kind {
             KIND_HEAD | KIND_END => BACKUP_JSON_BYTES_MAX,
             KIND_CHUNK => BACKUP_CHUNK_BYTES_MAX,
-            kind => return Err(out_of_place(begin, &format!("is of the unknown kind {kind}"))),
+            kind => return Err(out_of_place(begin, &format!("has unknown kind {kind}"))),
         };
         let Some(length) = length.checked_sub(1).filter(|length| *length <= most) else {
-            return Err(out_of_place(begin, &format!("says that it has {length} bytes")));
+            return Err(out_of_place(begin, &format!("declares a length of {length} bytes")));
         };
         let payload = self.take(length)?;
         let crc = self.take(4)?;

@@ -72,7 +72,7 @@ pub enum RestoredError {
     )]
     Unfinished(String),
     /// The configuration has another number of partitions.
-    #[error("the backup has {backup} partitions, and cluster.partitions is {configured}: set it to {backup}")]
+    #[error("the backup has {backup} partitions, but cluster.partitions is {configured}: set it to {backup}")]
     Partitions {
         /// In the backup.
         backup: u32,
@@ -198,10 +198,10 @@ impl Restored {
         let restored: Restored =
             serde_json::from_slice(&bytes).map_err(|error| RestoredError::Corrupt(error.to_string()))?;
         if restored.version != FILE_VERSION {
-            return Err(RestoredError::Corrupt(format!("version {} is not known", restored.version)));
+            return Err(RestoredError::Corrupt(format!("unknown version {}", restored.version)));
         }
         if restored.check != restored.checksum() {
-            return Err(RestoredError::Corrupt("its check does not match".to_owned()));
+            return Err(RestoredError::Corrupt("its checksum does not match".to_owned()));
         }
         Ok(Some(restored))
     }

@@ -91,7 +91,8 @@ pub enum VerifyError {
     Content(#[from] ContentError),
     /// The program is too old for it.
     #[error(
-        "the cluster in the backup uses level {found}, and this program speaks {spoken}: use version {program} or a later one"
+        "the cluster in the backup uses level {found}, but this program supports {spoken}: use version \
+         {program} or a later one"
     )]
     Level {
         /// Level of the backup.
@@ -111,7 +112,7 @@ pub enum VerifyError {
     },
     /// A message has no body.
     #[error(
-        "the backup is not whole: group {group} refers to a message in entry {index}, which is not in the file"
+        "the backup is incomplete: group {group} refers to a message in entry {index}, which is not in the file"
     )]
     BodyMissing {
         /// Group.
@@ -121,8 +122,8 @@ pub enum VerifyError {
     },
     /// The groups were not taken at one moment.
     #[error(
-        "the backup is not whole: groups {from} and {to} do not fit together: {to} has applied {applied} commands of {from}, \
-         which knows of {known} and has made {made}"
+        "the backup is inconsistent: groups {from} and {to} disagree: {to} has applied {applied} commands \
+         of {from}, which knows of {known} and has made {made}"
     )]
     Cut {
         /// Group that sends commands.
@@ -229,7 +230,7 @@ fn verify_content<R: Read>(mut content: BackupContent<R>, head: &BackupHead) -> 
     summary.bytes = content.bytes();
     // Incarnations grow by one with each start.
     if summary.incarnation > INCARNATION_MAX {
-        return Err(VerifyError::Head("an incarnation is beyond all that nodes can have had"));
+        return Err(VerifyError::Head("an incarnation is out of range"));
     }
     Ok(summary)
 }
@@ -313,7 +314,7 @@ impl<'a> Verifier<'a> {
             return Err(VerifyError::Head("it names another cluster"));
         }
         if config.partitions != self.head.settings.partitions() {
-            return Err(VerifyError::Head("it names another number of partitions"));
+            return Err(VerifyError::Head("it has a different number of partitions"));
         }
         self.summary.incarnation = self.summary.incarnation.max(control.incarnation_max().0);
         self.summary.last_node = control.last_node_id().0;

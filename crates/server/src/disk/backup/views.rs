@@ -30,10 +30,10 @@ use crate::process::exit::chain;
 #[derive(Debug, thiserror::Error)]
 pub enum CutError {
     /// The replica has not come to its cut.
-    #[error("the replica of group {} did not come to its cut within {} s", .0.0, CUT_PART_WAIT.as_secs())]
+    #[error("the replica of group {} did not reach its cut within {} s", .0.0, CUT_PART_WAIT.as_secs())]
     Late(GroupId),
     /// Another backup was begun.
-    #[error("another backup was begun")]
+    #[error("another backup was started")]
     GivenUp,
     /// Storage failed.
     #[error("read group {}: {}", .group.0, .cause)]
@@ -44,7 +44,7 @@ pub enum CutError {
         cause: String,
     },
     /// A message of the group is not here.
-    #[error("the message at entry {} of group {} is gone: the replica was replaced by a snapshot meanwhile", .index.0, .group.0)]
+    #[error("the message at entry {} of group {} is gone: a snapshot has replaced the replica", .index.0, .group.0)]
     BodyGone {
         /// Group.
         group: GroupId,
@@ -52,7 +52,7 @@ pub enum CutError {
         index: LogIndex,
     },
     /// Whoever reads has gone.
-    #[error("the reader has gone")]
+    #[error("the reader disconnected")]
     ReaderGone,
 }
 
@@ -200,16 +200,16 @@ impl PartReader {
 #[derive(Debug, thiserror::Error)]
 pub enum RemoteCutError {
     /// The connection failed.
-    #[error("connection for a backup: {0}")]
+    #[error("backup connection: {0}")]
     Peer(#[from] PeerError),
     /// The part cannot be read.
     #[error(transparent)]
     Cut(#[from] CutError),
     /// The thread that read it has ended badly.
-    #[error("the part was not read to its end")]
+    #[error("the part was not read completely")]
     Thread,
     /// The other side sent something else than what was agreed.
-    #[error("the peer asks for no part of a backup")]
+    #[error("the peer's request is not for a part of a backup")]
     Content,
     /// The other side says why it cannot.
     #[error("{0}")]

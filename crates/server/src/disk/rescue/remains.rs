@@ -39,7 +39,7 @@ const FIRST_INDEX: u64 = 1;
 #[derive(Debug, thiserror::Error)]
 pub enum RemainsError {
     /// A node runs there.
-    #[error("the node of {0} runs: stop it first")]
+    #[error("the node of {0} is running: stop it first")]
     Runs(PathBuf),
     /// It is none.
     #[error("{folder} is not the data folder of a node that has been part of a cluster: {why}")]
@@ -50,7 +50,7 @@ pub enum RemainsError {
         why: String,
     },
     /// What says which cluster it was is damaged.
-    #[error("{folder} does not say any more which cluster it is of: {why}")]
+    #[error("{folder} no longer identifies its cluster: {why}")]
     Nameless {
         /// Folder.
         folder: PathBuf,
@@ -137,7 +137,7 @@ impl Remains {
             }
         };
         if let Ok(Some(given_up)) = Damaged::read(disk.as_ref()) {
-            damage.push(format!("the node had given its state up: {}", given_up.reason()));
+            damage.push(format!("the node had abandoned its state: {}", given_up.reason()));
         }
         copy(&folder.join(CHECKPOINTS), scratch)?;
         let checkpoints = match IndexStore::open(scratch) {
@@ -305,7 +305,7 @@ fn copy(from: &Path, to: &Path) -> Result<(), RemainsError> {
         let path = path.to_owned();
         move |source| RemainsError::Io { operation, path, source }
     };
-    fs::create_dir(to).map_err(failed("make the folder", to))?;
+    fs::create_dir(to).map_err(failed("create the folder", to))?;
     let names = match fs::read_dir(from) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         names => names.map_err(failed("read", from))?,

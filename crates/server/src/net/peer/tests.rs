@@ -48,7 +48,7 @@ impl LinkReceiver for Recorder {
                     Err(error) => return error,
                 };
                 if !self.frames(peer, link, frames).await {
-                    return PeerError::Refused("it sent a message that makes no sense");
+                    return PeerError::Refused("it sent an invalid message");
                 }
             }
         })

@@ -65,161 +65,162 @@ macro_rules! catalog {
 catalog! {
     "Clients" {
         CONNECTIONS = Gauge "quorate_connections" []
-            "client connections open now: accepted less closed";
+            "open client connections";
         LISTENER_CONNECTIONS = Gauge "quorate_listener_connections" ["listener", "kind"]
-            "the same by listener; those in a handshake of TLS or WebSocket do not count yet";
+            "open client connections by listener, excluding TLS and WebSocket handshakes";
         CONNECTIONS_ACCEPTED = Counter "quorate_connections_accepted_total" []
-            "client connections that got as far as MQTT: after the handshakes of TLS and WebSocket";
+            "client connections that passed any TLS or WebSocket handshake";
         CONNECTIONS_CLOSED = Counter "quorate_connections_closed_total" []
-            "client connections ended, whatever the cause, of those accepted";
+            "accepted client connections that ended";
         DISCONNECTS = Counter "quorate_disconnects_total" ["cause"]
-            "the same by cause, see below";
+            "ended client connections by cause";
         CONNECTIONS_REFUSED = Counter "quorate_connections_refused_total" ["reason"]
-            "connections closed as they came, each with its reason";
+            "connections refused on arrival";
         HANDSHAKES_FAILED = Counter "quorate_handshakes_failed_total" ["reason"]
-            "connections that were let in and did not get as far as MQTT";
+            "connections that failed before reaching MQTT";
         CONNECTS = Counter "quorate_connects_total" []
-            "connections whose CONNECT was accepted";
+            "CONNECT packets accepted";
         CONNECTS_REFUSED = Counter "quorate_connects_refused_total" ["reason"]
-            "connections whose CONNECT was refused, by reason code";
+            "CONNECT packets refused, by reason code";
         CLIENT_BYTES_IN = Counter "quorate_client_in_bytes_total" []
-            "bytes read from clients: MQTT without TLS and WebSocket frames";
+            "MQTT bytes read, excluding TLS and WebSocket framing";
         CLIENT_BYTES_OUT = Counter "quorate_client_out_bytes_total" []
-            "bytes written to clients, likewise";
+            "MQTT bytes written, excluding TLS and WebSocket framing";
         PACKETS_IN = Counter "quorate_packets_in_total" []
-            "MQTT packets of any type read from clients";
+            "MQTT packets read";
         PACKETS_OUT = Counter "quorate_packets_out_total" []
-            "MQTT packets of any type written to clients";
+            "MQTT packets written";
         CERTIFICATE_RELOADS = Counter "quorate_certificate_reloads_total" ["result"]
-            "times that a listener found changed certificates: `replaced`, or `kept` when the new ones cannot be used";
+            "listener certificate changes: `replaced`, or `kept` if the new files are unusable";
         CERTIFICATE_EXPIRY = Gauge "quorate_certificate_expiry_timestamp_seconds" ["listener"]
-            "when the first certificate of the chain in force expires, in seconds since 1970; `peer` is that of the links between nodes";
+            "Unix time at which the active chain's first certificate expires; `peer` is for links between nodes";
     }
     "Publishes and deliveries" {
         PUBLISHES_IN = Counter "quorate_publishes_in_total" []
-            "PUBLISH packets read from clients";
+            "PUBLISH packets read";
         PUBLISHES_OUT = Counter "quorate_publishes_out_total" []
-            "PUBLISH packets written to clients";
+            "PUBLISH packets written";
         PUBLISH_BYTES_IN = Counter "quorate_publish_in_bytes_total" []
-            "bytes of the payloads read";
+            "payload bytes read";
         PUBLISH_BYTES_OUT = Counter "quorate_publish_out_bytes_total" []
-            "bytes of the payloads written";
+            "payload bytes written";
         PUBLISHES_DURABLE = Counter "quorate_publishes_durable_total" []
-            "publishes that went into at least one partition: QoS 1 with a durable match, QoS 2 of durable sessions, and retained ones. One for each publish";
+            "publishes sent to at least one partition: QoS 1 with a durable match, QoS 2 of durable \
+             sessions, and retained";
         PUBLISHES_APPLIED = Counter "quorate_publishes_applied_total" []
-            "answers of partitions to publishes, refusals included. One for each partition, so it grows faster than the one above when a publish goes to several";
+            "partition responses to publishes, including refusals; one per publish and partition";
         PUBLISH_TIME = Histogram "quorate_publish_seconds" []
-            "from reading such a publish until all its partitions have applied it, just before its acknowledgement is written";
+            "time from reading a durable publish until all its partitions have applied it";
         ACKNOWLEDGEMENTS = Counter "quorate_acknowledgements_total" []
-            "acknowledgements of clients for messages of durable sessions";
+            "client acknowledgements in durable sessions";
         DELIVERIES = Counter "quorate_deliveries_total" ["path"]
-            "messages handed to connections of this node";
+            "messages handed to local connections";
         MESSAGES_DROPPED = Counter "quorate_messages_dropped_total" ["reason"]
-            "messages dropped, each with its reason";
+            "messages dropped";
         FORWARDS_OUT = Counter "quorate_forwards_out_total" []
-            "direct messages queued for other nodes, one for each node";
+            "direct messages queued for other nodes, once per node";
         FORWARDS_IN = Counter "quorate_forwards_in_total" []
-            "direct messages that came from other nodes";
+            "direct messages received from other nodes";
     }
     "Log and worker" {
         LOG_SYNCS = Counter "quorate_log_syncs_total" []
-            "syncs of the log, those of new segments and carry-over included";
+            "log syncs, including new segments and carry-over";
         LOG_BYTES = Counter "quorate_log_bytes_total" []
             "bytes appended to the log";
         LOG_RECORDS = Counter "quorate_log_records_total" []
             "records appended to the log";
         LOG_SIZE = Gauge "quorate_log_size_bytes" []
-            "size of all segments of the log";
+            "total size of log segments";
         LOG_SEGMENTS_FREED = Counter "quorate_log_segments_freed_total" []
             "segments carried over and freed";
         LOG_SYNC_TIME = Histogram "quorate_log_sync_seconds" []
-            "one append with its sync, as the log writer sees it, a wait for a full disk included";
+            "time to append and sync, including waits for disk space";
         LOG_FSYNC_TIME = Histogram "quorate_log_fsync_seconds" []
-            "the sync alone: what the disk takes to make it durable";
+            "time of the disk sync alone";
         LOG_WAITS_FOR_SPACE = Gauge "quorate_log_waits_for_space" []
-            "1: the disk is full, and an append waits until there is room";
+            "1 if an append is waiting because the disk is full";
         DISK_LOW = Gauge "quorate_disk_low" []
-            "1: fewer than `storage.disk_soft_bytes` are free, and no message of a client is taken in";
+            "1 if free space is below `storage.disk_soft_bytes`";
         MEMORY_BUDGET = Gauge "quorate_memory_budget_bytes" []
-            "memory that the node keeps within: `limits.memory_bytes`, or what was found";
+            "memory budget: `limits.memory_bytes`, or the detected limit";
         MEMORY_USED = Gauge "quorate_memory_used_bytes" []
-            "what it takes of that";
+            "memory counted against the budget";
         MEMORY_PRESSURE = Gauge "quorate_memory_pressure" []
-            "1: more than 80 % is in use, and clients that publish are read slowly; 2: more than 90 %, and CONNECT and messages are refused";
+            "1 if publishers are throttled; 2 if CONNECT and messages are refused";
         CONFIGURATION_BROKEN = Gauge "quorate_configuration_broken" []
-            "1: the configuration on disk is wrong, and the node would not start again with it";
+            "1 if the configuration on disk would prevent a restart";
         DAMAGED_FOLDERS = Gauge "quorate_damaged_folders" []
-            "folders with damaged state that the data folder had when the node started: look at them, then remove them";
+            "folders of damaged state found at startup";
         DAMAGE_LEFT = Gauge "quorate_damage_left" []
-            "places on the disk that the last walk over it found damaged and nobody could mend";
+            "damaged locations that the last scrub could not repair";
         DAMAGE_FOUND = Counter "quorate_damage_found_total" []
-            "damaged records and bodies that a read or a walk met";
+            "damaged records and bodies found by reads or scrubs";
         DAMAGE_REPAIRED = Counter "quorate_damage_repaired_total" []
-            "of these, what was written again with the payload of another node";
+            "damaged records and bodies repaired from another node";
         SCRUB_BYTES = Counter "quorate_scrub_bytes_total" []
-            "bytes that walks over the disk have checked";
+            "bytes checked by disk scrubs";
         SCRUB_PASSES = Counter "quorate_scrub_passes_total" []
-            "walks over the whole disk that came to their end";
+            "completed disk scrubs";
         WORKER_TURNS = Counter "quorate_worker_turns_total" []
-            "turns of the worker";
+            "worker turns";
         WORKER_TURN_TIME = Histogram "quorate_worker_turn_seconds" []
-            "one turn of the worker, without the wait before it";
+            "duration of a worker turn, excluding idle time";
         CHECKPOINTS = Counter "quorate_checkpoints_total" []
             "checkpoints written";
         SNAPSHOTS_SENT = Counter "quorate_snapshots_sent_total" []
-            "snapshots that a peer has confirmed";
+            "snapshots confirmed by a peer";
         SNAPSHOTS_INSTALLED = Counter "quorate_snapshots_installed_total" []
-            "snapshots put in force here";
+            "snapshots installed";
         BACKUPS_TAKEN = Counter "quorate_backups_taken_total" []
-            "backups of the cluster that this node has sent to their end";
+            "backups completed through this node";
         BACKUPS_FAILED = Counter "quorate_backups_failed_total" []
-            "backups of the cluster that broke off while this node sent them";
+            "backups that failed while this node sent them";
         BACKUP_LAST = Gauge "quorate_backup_last_timestamp_seconds" []
-            "when this node last sent a backup to its end, in seconds since 1970; 0: never";
+            "Unix time of this node's last completed backup; 0 if none";
     }
     "Cluster" {
         NODE_INFO = Gauge "quorate_node_info" ["cluster", "node", "node_id", "zone"]
-            "1; its labels say which node of which cluster this is";
+            "always 1; the labels identify the node";
         WORKER_ANSWERS = Gauge "quorate_worker_answers" []
-            "1: the worker answered this request in time. 0: the figures below up to the sessions are missing";
+            "1 if the worker answered this scrape in time";
         READY = Gauge "quorate_ready" []
-            "1: the node may take traffic, as `/readyz` says";
+            "1 if `/readyz` reports ready";
         READY_CLAUSE = Gauge "quorate_ready_clause" ["clause"]
-            "1: this clause of readiness holds";
+            "1 if this readiness clause holds";
         DRAINING = Gauge "quorate_draining" []
-            "1: the node is being drained";
+            "1 if the node is being drained";
         LEASE_FENCED = Gauge "quorate_lease_fenced" []
-            "1: this node holds no lease and acknowledges nothing";
+            "1 if the node holds no lease and acknowledges nothing";
         LEASE_LEFT = Gauge "quorate_lease_left_seconds" []
-            "how long the lease holds without being renewed; 0 without a lease";
+            "time left on the lease; 0 without one";
         LEASE_LAPSES = Counter "quorate_lease_lapses_total" []
-            "times that the lease ran out before it was renewed; counted when it is back, or when the node takes a new incarnation";
+            "lease expiries, counted at the next renewal or incarnation";
         INCARNATION = Gauge "quorate_incarnation" []
             "incarnation of this node";
         CLUSTER_NODES = Gauge "quorate_cluster_nodes" ["state"]
-            "nodes of the cluster as control knows them here: `live`, `down`";
+            "cluster nodes by state: `live`, `down`";
         PLACEMENT_VIOLATIONS = Gauge "quorate_placement_violations" []
-            "groups led here whose voters are fewer, on lost nodes, or in fewer zones than the live nodes allow";
+            "groups led here with voters on lost nodes, or fewer voters or zones than the live nodes allow";
         PEERS_UP = Gauge "quorate_peers_up" []
-            "peers with a raft link";
+            "peers with a Raft link";
         PEER_MESSAGES_LOST = Counter "quorate_peer_messages_lost_total" []
-            "messages for the raft link that were not queued: link down, queue full, or above a frame. Streams and Raft send again";
+            "Raft link messages dropped and left to retransmission: link down, queue full or oversized";
         STREAM_BYTES = Gauge "quorate_stream_bytes" []
-            "commands of this node that wait to be applied, over all groups";
+            "bytes of this node's commands waiting to be applied";
         GROUPS_LED = Gauge "quorate_groups_led" []
             "groups that this node leads";
         ELECTIONS = Counter "quorate_elections_total" []
-            "times that this node was elected leader of a group because a leader was missed, not because the one before handed over";
+            "elections won after a leader was lost, excluding transfers";
         GROUPS_LEADERLESS = Gauge "quorate_groups_leaderless" []
-            "groups with a replica here and no leader known here";
+            "local replicas with no known leader";
         GROUP_LEADER = Gauge "quorate_group_leader" ["group"]
-            "1: this node leads the group. Summed over all nodes, 0 is a group without leader";
+            "1 if this node leads the group";
         GROUP_REPLICATION_LAG = Gauge "quorate_group_replication_lag_entries" ["group"]
-            "on the leader: committed entries that the slowest replica does not have yet";
+            "committed entries that the slowest replica lacks; leader only";
         GROUP_APPLIED = Gauge "quorate_group_applied_index" ["group"]
-            "applied log index of the replica here";
+            "locally applied log index";
         GROUP_COMMITTED = Gauge "quorate_group_committed_index" ["group"]
-            "committed log index, as known here";
+            "locally known committed log index";
         GROUP_CHECKPOINT = Gauge "quorate_group_checkpoint_index" ["group"]
             "log index of the durable checkpoint";
         GROUP_TERM = Gauge "quorate_group_term" ["group"]
@@ -227,7 +228,7 @@ catalog! {
     }
     "Sessions" {
         SESSIONS = Gauge "quorate_sessions" []
-            "sessions, connected or not; transient ones while they are connected";
+            "durable sessions and connected transient sessions";
         SUBSCRIPTIONS = Gauge "quorate_subscriptions" []
             "subscriptions of durable sessions";
         RETAINED_MESSAGES = Gauge "quorate_retained_messages" []
@@ -235,37 +236,37 @@ catalog! {
         QUEUED_MESSAGES = Gauge "quorate_queued_messages" []
             "messages queued and not in flight";
         QUEUED_BYTES = Gauge "quorate_queued_bytes" []
-            "bytes of these; a message queued for k sessions counts k times";
+            "queued bytes, counted once per session";
         INFLIGHT_MESSAGES = Gauge "quorate_inflight_messages" []
-            "messages in flight, or held for a session that is away";
+            "messages in flight, or held for an offline session";
     }
     "Process and disk" {
         BUILD_INFO = Gauge "quorate_build_info" ["version"]
-            "1; its label says which program runs";
+            "always 1; the label gives the version";
         SPANS_EXPORTED = Counter "quorate_trace_spans_exported_total" []
-            "spans of traces that the collector has taken";
+            "spans accepted by the collector";
         SPANS_DROPPED = Counter "quorate_trace_spans_dropped_total" ["reason"]
-            "spans dropped: `queue_full`, or `not_exported` when the collector did not take them";
+            "spans dropped: `queue_full`, or `not_exported` if the export failed";
         WALL_TIME = Gauge "quorate_wall_time_seconds" []
-            "this machine's clock when it was asked, in seconds since 1970";
+            "this machine's clock, as Unix time";
         DISK_FREE = Gauge "quorate_disk_free_bytes" []
-            "free in the file system of the data directory";
+            "free space on the data file system";
         DISK_SIZE = Gauge "quorate_disk_size_bytes" []
-            "size of that file system";
+            "size of the data file system";
         DATA_BYTES = Gauge "quorate_data_bytes" []
-            "what the files of the data directory take";
+            "size of the data directory";
         RESIDENT_MEMORY = Gauge "process_resident_memory_bytes" []
             "resident memory";
         MEMORY_LIMIT = Gauge "quorate_memory_limit_bytes" []
-            "memory that the process may take: the limit of its control group, or else all of the machine";
+            "cgroup memory limit, or else the machine's memory";
         OPEN_FILES = Gauge "process_open_fds" []
             "open files and sockets";
         OPEN_FILES_MAX = Gauge "process_max_fds" []
-            "most of these that the system allows";
+            "limit on open files and sockets";
         CPU_TIME = Counter "process_cpu_seconds_total" []
-            "processor time of all threads";
+            "CPU time of all threads";
         START_TIME = Gauge "process_start_time_seconds" []
-            "when the process began, in seconds since 1970";
+            "Unix time of process start";
     }
 }
 
@@ -306,7 +307,7 @@ mod tests {
                 assert!(name.ends_with("_seconds"), "{name}");
             }
             assert!(!help.is_empty() && !help.contains(['\n', '\\', '|']), "{name}");
-            let told = ["seconds since 1970", "bytes of", "size of", "file system", "how long"];
+            let told = ["Unix time", "bytes of", "size of", "file system", "time left"];
             if told.iter().any(|words| help.contains(words)) && kind == Kind::Gauge {
                 assert!(
                     UNITS.iter().any(|unit| name.contains(unit)),

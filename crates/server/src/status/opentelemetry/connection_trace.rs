@@ -146,6 +146,7 @@ impl ConnectionTrace {
             | ClientEvent::Unsubscribed { .. }
             | ClientEvent::Retained { .. }
             | ClientEvent::RetainedGiven
+            | ClientEvent::RetainedEnqueued(_)
             | ClientEvent::RetainedEnded
             | ClientEvent::Ended
             | ClientEvent::Close(_) => (),
@@ -180,7 +181,7 @@ impl ConnectionTrace {
         let deliveries = self.deliveries.drain(..).map(|(_, span)| span);
         let open = self.connecting.take().into_iter().chain(publishes).chain(deliveries);
         for span in open {
-            let error = Some("the connection ended before".to_owned());
+            let error = Some("the connection ended first".to_owned());
             self.telemetry.end(Span { ended_ns, error, ..span });
         }
     }

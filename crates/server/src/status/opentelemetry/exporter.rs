@@ -32,9 +32,9 @@ enum ExportError {
     Connect(#[from] std::io::Error),
     #[error("HTTP: {0}")]
     Http(#[from] hyper::Error),
-    #[error("the endpoint makes no request: {0}")]
+    #[error("cannot build a request for the endpoint: {0}")]
     Request(#[from] hyper::http::Error),
-    #[error("the collector answers {status}")]
+    #[error("the collector answered {status}")]
     Status {
         status: hyper::StatusCode,
         /// As the collector wrote it.
@@ -76,7 +76,7 @@ impl Exporter {
                     self.metrics.spans_not_exported.add(dropped);
                     if dropped > 0 && !told {
                         let why = refused.why.as_str();
-                        tracing::warn!(endpoint = %self.endpoint, dropped, why, "the collector refuses spans");
+                        tracing::warn!(endpoint = %self.endpoint, dropped, why, "the collector refused spans");
                     }
                     told = dropped > 0;
                 }
@@ -124,7 +124,7 @@ impl Exporter {
                 _ => None,
             };
             let Some(pause) = pause else { return Err(error) };
-            tracing::debug!(%error, pause_s = pause.as_secs(), "spans are sent again");
+            tracing::debug!(%error, pause_s = pause.as_secs(), "span export has resumed");
             tokio::select! {
                 () = sleep(pause) => (),
                 _ = no_more.wait_for(|told| *told) => return Err(error),
@@ -160,7 +160,7 @@ impl Exporter {
         let (answered, ended) = tokio::join!(answered, connection);
         let (status, retry_after, body) = answered?;
         if let Err(error) = ended {
-            tracing::debug!(%error, "the connection to the collector broke behind the answer");
+            tracing::debug!(%error, "the connection to the collector broke after the response");
         }
         if status.is_success() {
             Ok(answer::refused(&body))

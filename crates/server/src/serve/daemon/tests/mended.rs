@@ -140,7 +140,7 @@ fn node_that_gave_itself_up_gives_the_others_what_they_need_to_start() {
     assert!(spoiled > 0);
     let nodes = start_all(&configs);
     let ids: Vec<u64> = nodes.iter().map(|node| state(node).node_id).collect();
-    assert!(ids[0] <= 3 && ids[2] <= 3 && ids[1] > 3, "{ids:?}: the second has joined anew");
+    assert!(ids[0] <= 3 && ids[2] <= 3 && ids[1] > 3, "{ids:?}: the second rejoined");
     receive_all(&nodes[1]);
     for node in nodes {
         node.stop();
