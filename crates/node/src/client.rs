@@ -427,6 +427,7 @@ impl Client {
             | ClientEvent::Received { .. }
             | ClientEvent::Retained { .. }
             | ClientEvent::RetainedGiven
+            | ClientEvent::RetainedEnqueued(_)
             | ClientEvent::RetainedEnded => !self.withheld.is_empty(),
         }
     }
@@ -454,12 +455,13 @@ impl Client {
             ClientEvent::Unsubscribed { packet_id, existed } => {
                 self.unsubscribed(packet_id.into_inner(), existed)
             }
-            ClientEvent::Deliver(delivery) => self.deliver_session(delivery, out),
+            ClientEvent::Deliver(delivery) => self.deliver_session(delivery, out, now),
             ClientEvent::Retained { qos, identifier, expiry_s, message } => {
                 self.outgoing.expect_retained(now);
                 self.deliver_retained(qos, identifier, expiry_s, message, out, now);
             }
             ClientEvent::RetainedGiven => self.retained_given = true,
+            ClientEvent::RetainedEnqueued(count) => self.outgoing.expect_enqueued(count, now),
             ClientEvent::RetainedEnded => self.outgoing.retained_ended(),
             ClientEvent::Close(ReasonCode::USE_ANOTHER_SERVER) => {
                 self.send_away(ReasonCode::USE_ANOTHER_SERVER, out);

@@ -200,6 +200,8 @@ pub enum ClientEvent {
     /// A page of retained messages ends, and there may be more. Answer: `ClientRequest::RetainedTaken`, when they are on
     /// their way to the client.
     RetainedGiven,
+    /// So many retained messages are entering the queue of the durable session, and will come as `Deliver`.
+    RetainedEnqueued(usize),
     /// No more retained messages come, for any SUBSCRIBE that was answered.
     RetainedEnded,
     /// Answer to `ClientRequest::Closed` and `SentAway`: the session's partition has applied all that the connection asked for, its end

@@ -168,6 +168,10 @@ pub fn run_series(series: &Series) -> Result<Report, UnknownMutant> {
             report.seeds += 1;
             report.marks.add_run(&outcome.marks);
             if !outcome.broken.is_empty() {
+                // The report of a long series may be many minutes away.
+                if series.keep_going {
+                    eprintln!("seed {seed} failed");
+                }
                 report.failed.push(outcome);
                 stop.fetch_or(!series.keep_going, Ordering::Relaxed);
             }

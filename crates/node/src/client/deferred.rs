@@ -23,6 +23,8 @@ pub(super) struct Deferred {
     until: Option<Duration>,
     /// The node has given the last retained message.
     all_given: bool,
+    /// Retained messages still in the queue of the durable session.
+    enqueued: usize,
     messages: VecDeque<Queued>,
     bytes: usize,
     /// How many of the messages were published with RETAIN, by topic.
@@ -35,6 +37,20 @@ impl Deferred {
         (self.until, self.all_given) = (Some(now + RETAINED_STALL_MAX), false);
     }
 
+    /// So many retained messages are coming through the session's partition.
+    pub(super) fn expect_enqueued(&mut self, count: usize, now: Duration) {
+        self.enqueued += count;
+        self.expect_retained(now);
+    }
+
+    /// The partition has delivered a message with RETAIN set.
+    pub(super) fn enqueued_arrived(&mut self, now: Duration) {
+        if self.enqueued > 0 {
+            self.enqueued -= 1;
+            self.prolong(now);
+        }
+    }
+
     /// Prolongs a wait that has not ended.
     pub(super) fn prolong(&mut self, now: Duration) {
         self.until = self.until.map(|_| now + RETAINED_STALL_MAX);
@@ -45,9 +61,10 @@ impl Deferred {
         self.all_given = true;
     }
 
-    /// Ends the wait if it has stalled, or if the last retained message has left the connection's queue.
+    /// Ends the wait if it has stalled, or if the last retained message has been sent.
     pub(super) fn update(&mut self, queue_is_empty: bool, now: Duration) {
-        self.until = self.until.filter(|until| now < *until && !(self.all_given && queue_is_empty));
+        let all_sent = self.all_given && self.enqueued == 0 && queue_is_empty;
+        self.until = self.until.filter(|until| now < *until && !all_sent);
     }
 
     /// When the wait ends at the latest; `None` once it has ended.

@@ -56,6 +56,11 @@ impl Outgoing {
         self.deferred.get_or_insert_default().expect_retained(now);
     }
 
+    /// Retained messages are coming through the queue of the durable session: live ones of QoS 0 must not overtake them.
+    pub(super) fn expect_enqueued(&mut self, count: usize, now: Duration) {
+        self.deferred.get_or_insert_default().expect_enqueued(count, now);
+    }
+
     /// The node has no more retained messages.
     pub(super) fn retained_ended(&mut self) {
         if let Some(deferred) = &mut self.deferred {
@@ -155,7 +160,17 @@ impl Client {
     }
 
     /// A message that the session's partition holds.
-    pub(super) fn deliver_session(&mut self, delivery: SessionDelivery, out: &mut ClientOutput) {
+    pub(super) fn deliver_session(
+        &mut self,
+        delivery: SessionDelivery,
+        out: &mut ClientOutput,
+        now: Duration,
+    ) {
+        if delivery.retain
+            && let Some(deferred) = &mut self.outgoing.deferred
+        {
+            deferred.enqueued_arrived(now);
+        }
         if self.outgoing.waiting.is_empty() {
             self.send_session(delivery, out);
         } else {

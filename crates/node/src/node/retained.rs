@@ -49,7 +49,7 @@ pub(super) struct RetainedReads {
     in_line: BTreeSet<ConnId>,
     /// Those whose session's partition takes no more for now.
     without_room: BTreeSet<ConnId>,
-    /// Those whose partition defers live messages, with the time of their last retained message.
+    /// Those whose partition defers live messages, with the time of their last progress.
     deferring: BTreeMap<ConnId, Duration>,
     /// Some connection that was full is so no more.
     freed: bool,
@@ -293,20 +293,21 @@ impl Node {
         if direct {
             reads.gave();
         }
-        if reads.has_more() && (direct || !durable.is_empty()) {
-            self.defer_live(conn, now);
+        if direct || !durable.is_empty() {
+            self.retained.deferring.entry(conn).and_modify(|at| *at = now);
         }
         if let Some(held) = held.filter(|_| !durable.is_empty()) {
+            self.client(conn, ClientEvent::RetainedEnqueued(durable.len()));
             let command = Command::Enqueue { session: held.session, epoch: held.epoch, messages: durable };
             self.push(home, &command, Op::Quiet);
         }
     }
 
-    /// Has the partition of a durable session keep live messages back until `resume_live`. A read that one answer completes
-    /// needs neither.
-    fn defer_live(&mut self, conn: ConnId, now: Duration) {
+    /// Has the partition of a durable session keep live messages back until `resume_live`.
+    pub(super) fn defer_live(&mut self, conn: ConnId, now: Duration) {
         let Some((home, Held { session, epoch, durable: true })) = self.held(conn) else { return };
-        if self.reads_in_batches() && self.retained.deferring.insert(conn, now).is_none() {
+        if self.reads_in_batches() && !self.retained.deferring.contains_key(&conn) {
+            self.retained.deferring.insert(conn, now);
             self.push(home, &Command::DeferLive { session, epoch, defer: true }, Op::Quiet);
         }
     }

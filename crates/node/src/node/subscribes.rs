@@ -93,6 +93,9 @@ impl Node {
                 continue;
             }
             let Waiting { packet_id, reasons, retained, .. } = waiting;
+            if !retained.is_empty() {
+                self.defer_live(conn, self.now);
+            }
             self.retained.begin(conn, retained, &bounds);
             let retained = self.retained.has_more(conn);
             self.client(conn, ClientEvent::Subscribed { packet_id, reasons, retained });

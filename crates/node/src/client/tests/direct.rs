@@ -356,3 +356,18 @@ fn order_gives_way_to_the_limit_and_to_a_silent_partition() {
     assert_eq!(payloads(&client.publishes()), ["1", "2", "3", "4"]);
     assert!(client.dropped().is_empty());
 }
+
+#[test]
+fn qos_0_does_not_overtake_retained_messages_in_a_durable_queue() {
+    let mut client = Harness::durable();
+    client.event(ClientEvent::RetainedEnqueued(2));
+    client.event(ClientEvent::RetainedEnded);
+    client.direct(delivery(ZERO, "live"));
+    for (packet_id, payload) in [(1, "a"), (2, "b")] {
+        client.event(ClientEvent::Deliver(SessionDelivery {
+            retain: true,
+            ..session_delivery(packet_id, payload)
+        }));
+    }
+    assert_eq!(payloads(&client.publishes()), ["a", "b", "live"]);
+}
