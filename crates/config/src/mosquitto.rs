@@ -69,10 +69,23 @@ fn translated(key: &str, value: &str) -> Option<String> {
         "bind_address" => format!("write bind = \"{value}:1883\" in a [[listener]]"),
         "protocol" if value == "websockets" => "write kind = \"websocket\" in its [[listener]]".to_owned(),
         "protocol" => "write kind = \"tcp\" in its [[listener]]".to_owned(),
+        "allow_anonymous" if value == "false" => {
+            format!("{}; note that user names and passwords are not verified", plain("limits", "anonymous"))
+        }
         "allow_anonymous" => plain("limits", "anonymous"),
         "persistence" => "leave it out: sessions and messages are always kept".to_owned(),
         "persistence_location" => {
             format!("write data_dir = \"{value}\" in [node]; it must be a folder of its own")
+        }
+        "max_inflight_messages"
+        | "max_queued_messages"
+        | "max_queued_bytes"
+        | "message_size_limit"
+        | "max_connections"
+            if matches!(value, "0" | "-1") =>
+        {
+            "this limit cannot be turned off: leave it out for the default in docs/configuration.md"
+                .to_owned()
         }
         "max_inflight_messages" => plain("limits", "inflight_max"),
         "max_queued_messages" => plain("limits", "queue_messages_max"),
@@ -81,7 +94,7 @@ fn translated(key: &str, value: &str) -> Option<String> {
         "max_keepalive" => seconds("limits", "keep_alive_max"),
         "max_connections" => plain("[listener]", "connections_max"),
         "persistent_client_expiration" => {
-            let expiry = suggestion::duration(value, std::time::Duration::ZERO, std::time::Duration::MAX);
+            let expiry = expiry(value);
             format!("write session_expiry_max = \"{}\" in [limits]", expiry.as_deref().unwrap_or("7d"))
         }
         "certfile" => file("cert_file"),
@@ -115,9 +128,35 @@ fn translated(key: &str, value: &str) -> Option<String> {
     })
 }
 
+/// A Mosquitto expiry in our units. In Mosquitto, `m` means months, not minutes.
+fn expiry(value: &str) -> Option<String> {
+    for (unit, days) in [('w', 7), ('m', 30), ('y', 365)] {
+        if let Some(count) = value.strip_suffix(unit) {
+            return Some(format!("{}d", count.parse::<u64>().ok()?.checked_mul(days)?));
+        }
+    }
+    suggestion::duration(value, std::time::Duration::ZERO, std::time::Duration::MAX)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn values_with_a_different_meaning_are_not_copied() {
+        for (key, value, words) in [
+            ("persistent_client_expiration", "2m", "\"60d\""),
+            ("persistent_client_expiration", "2w", "\"14d\""),
+            ("persistent_client_expiration", "1y", "\"365d\""),
+            ("max_queued_messages", "0", "cannot be turned off"),
+            ("max_queued_messages", "10", "queue_messages_max = 10"),
+            ("max_connections", "-1", "cannot be turned off"),
+            ("allow_anonymous", "false", "passwords are not verified"),
+        ] {
+            let hint = translated(key, value).unwrap();
+            assert!(hint.contains(words), "{key} {value}: {hint}");
+        }
+    }
 
     #[test]
     fn configuration_of_mosquitto_is_named_and_translated() {
