@@ -139,4 +139,16 @@ mod tests {
             assert!(document["paths"][path][method].is_object(), "{method} {path}");
         }
     }
+
+    #[test]
+    fn only_parameters_in_the_path_are_described_as_path_parameters() {
+        let document = serde_json::to_value(ApiDescription::openapi()).unwrap();
+        for (method, path) in ROUTES {
+            for parameter in document["paths"][path][method]["parameters"].as_array().into_iter().flatten() {
+                let name = parameter["name"].as_str().unwrap();
+                let in_path = path.contains(&format!("{{{name}}}"));
+                assert_eq!(parameter["in"] == "path", in_path, "{method} {path}: {name}");
+            }
+        }
+    }
 }
