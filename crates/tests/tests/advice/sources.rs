@@ -9,7 +9,7 @@ use crate::command::{Command, GROUPS};
 pub const VALUE: &str = "{}";
 
 /// Words that follow `quorate` in prose, in a generated file's header or in a `$SYS` value.
-const NOT_COMMANDS: [&str; 4] = ["version", "config front-door --watch", "cert makes", "cert creates"];
+const NOT_COMMANDS: [&str; 3] = ["version", "config front-door --watch", "cert creates"];
 
 /// A command that a reader is told to run.
 pub struct Advice {
