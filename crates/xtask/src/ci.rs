@@ -11,10 +11,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 
 use crate::cargo::{cargo, cargo_command, target_folder};
-use crate::{faults, interop, telemetry, tidy};
+use crate::{faults, interface, interop, telemetry, tidy};
 
-/// How long the simulator runs in `ci`.
-const SIMULATION_SECONDS: &str = "240";
+/// Number of seeds that `ci` simulates, from seed 1. A count, unlike a duration, gives the same run on every machine.
+const SIMULATION_SEEDS: &str = "1000";
 
 /// How long faults are injected into real nodes in `ci`.
 const FAULT_MINUTES: &str = "2";
@@ -59,6 +59,7 @@ pub fn ci(root: &Path) -> Result<()> {
     timed(&mut report, "build", || {
         cargo(root, &["build", "--locked", "--workspace", "--bins", "--tests"], &[])
     })?;
+    timed(&mut report, "interface", || interface::verify(root))?;
     // The conformance table is one of them: it also holds that docs/conformance.md is up to date.
     timed(&mut report, "tests", || {
         let binary = target_folder(root)?.join("debug").join("quorate");
@@ -68,15 +69,11 @@ pub fn ci(root: &Path) -> Result<()> {
     timed(&mut report, "alert rules", || telemetry::test_rules(root))?;
     timed(&mut report, "interop", || interop::run_cheap(root))?;
     timed(&mut report, "faults", || faults_slice(root))?;
-    if simulator_exists(root) {
-        timed(&mut report, "ledger", || sim(root, &["--ledger".to_string()]))?;
-        let arguments = ["--seconds".to_string(), SIMULATION_SECONDS.to_string()];
-        timed(&mut report, "simulation", || sim(root, &arguments))?;
-        // The invariants are worth what they notice.
-        timed(&mut report, "mutants", || sim(root, &["--prove".to_string()]))?;
-    } else {
-        println!("== simulation: skipped, crates/sim/src/main.rs does not exist");
-    }
+    timed(&mut report, "ledger", || sim(root, &["--ledger".to_string()]))?;
+    let arguments = ["--seeds".to_string(), SIMULATION_SEEDS.to_string()];
+    timed(&mut report, "simulation", || sim(root, &arguments))?;
+    // Planted bugs show that the invariants can fail.
+    timed(&mut report, "mutants", || sim(root, &["--prove".to_string()]))?;
     println!("\n== all steps passed in {}", shown(started.elapsed()));
     for (name, elapsed) in report {
         println!("   {name:<12} {}", shown(elapsed));
@@ -99,12 +96,13 @@ fn faults_slice(root: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Formats the tree and lets clippy mend what it can.
+/// Applies the fixes of clippy, formats the tree and regenerates the files that describe the program.
 pub fn fix(root: &Path) -> Result<()> {
     let arguments = ["clippy", "--workspace", "--all-targets", "--fix", "--allow-dirty", "--allow-staged"];
     cargo(root, &arguments, &[])?;
     cargo(root, &["fmt", "--all"], &[])?;
-    write_cli(root)
+    write_cli(root)?;
+    interface::run(root, &[])
 }
 
 /// Renews docs/operations/cli.md from the command line itself.
@@ -120,9 +118,6 @@ fn write_cli(root: &Path) -> Result<()> {
 
 /// Runs the simulator with the given arguments, in a release build.
 pub fn sim(root: &Path, arguments: &[String]) -> Result<()> {
-    if !simulator_exists(root) {
-        bail!("the simulator has no binary: crates/sim/src/main.rs does not exist");
-    }
     let mut all = vec!["run", "--locked", "--release", "--quiet", "--package", "quorate-sim", "--"];
     all.extend(arguments.iter().map(String::as_str));
     cargo(root, &all, &[])
@@ -142,10 +137,6 @@ pub fn conformance(root: &Path, arguments: &[String]) -> Result<()> {
         all.push(argument);
     }
     cargo(root, &all, &[])
-}
-
-fn simulator_exists(root: &Path) -> bool {
-    root.join("crates/sim/src/main.rs").is_file()
 }
 
 fn timed(

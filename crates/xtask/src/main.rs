@@ -1,7 +1,7 @@
-//! Repository tasks: `cargo xtask ci`, `fix`, `tidy`, `sim`, `fuzz`, `interop`, `faults`, `telemetry`, `dashboard` and `conformance`.
+//! Repository tasks; `cargo xtask help` lists them.
 //!
 //! Owns: what "checked" means for a change, and the rules of the repository as executable checks.
-//! Does not: depend on any other crate of the workspace; write to the tree, except in `fix` and `conformance --write`.
+//! Does not: depend on any other crate of the workspace; write to the tree, except in `fix`, `interface` and on request.
 //! Invariants: `ci` stops at the first failing step and says which one it was.
 //! See: CONTRIBUTING.md, STYLE.md.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::indexing_slicing))]
@@ -14,7 +14,9 @@ mod dashboard;
 mod deploy;
 mod faults;
 mod fuzz;
+mod interface;
 mod interop;
+mod markdown;
 mod package;
 mod process;
 mod programs;
@@ -30,32 +32,37 @@ use anyhow::{Context, Result, bail};
 const USAGE: &str = "\
 Usage: cargo xtask <task>
 
-  ci             format, tidy, clippy, tests, mosquitto clients and a minute of simulation; writes nothing to the tree
-  fix            format the code, apply what clippy can mend, and renew docs/operations/cli.md
-  tidy           the rules of the repository: dependency direction, banned calls, links in documents
+  ci             run every check that a change must pass: format, tidy, clippy, tests, interop, faults and
+                 1,000 simulator seeds; writes nothing to the tree
+  fix            apply clippy's fixes, format the code, and regenerate docs/operations/cli.md and the interface list
+  tidy           check the repository's rules: import direction, banned calls, the released interface, the manual
+  interface [BINARY SOURCES]
+                 regenerate crates/xtask/interface/current.txt, the list of flags, routes, fields, keys, metrics and
+                 exit codes; with arguments, print the list for another build and its source tree
   sim [ARGS]     run the simulator (release build) with ARGS: --seeds N, --start S, --seed S, --seconds T
-  fuzz [TARGET…] [--seconds N] [--merge]
-                 run fuzz targets, all by default, N seconds each (60); --merge takes what was found new into fuzz/corpus
+  fuzz [TARGET...] [--seconds N] [--merge]
+                 run the fuzz targets (default: all, 60 seconds each); --merge adds new inputs to fuzz/corpus
   interop [CLIENT...]
-                 run clients that others wrote, or those named, on a cluster of three nodes (docs/interop.md)
+                 run third-party clients (default: all) against a three-node cluster (docs/interop.md)
   faults [--scenario NAME]... [--minutes N] [--seed N] [--list]
-                 real nodes under real faults, with checkers over all that their clients saw (docs/operations/faults.md)
+                 inject faults into real nodes and check the clients' histories (docs/operations/faults.md)
   faults --gaps [--beside NAME,...] [--rounds N] [--times N] [--report FILE]
-                 how long publishers have no answers around a fault, side by side with another broker
+                 measure how long a fault stalls publishers, side by side with another broker
   telemetry [PART...]
-                 run the alert rules and the dashboard on a real Prometheus and Alertmanager: all parts, or those of
-                 rules, alerts, dashboard that are named (docs/operations/telemetry.md)
+                 test the alerts and the Grafana dashboard against a real Prometheus and Alertmanager;
+                 PART is rules, alerts or dashboard (default: all; docs/operations/telemetry.md)
   conformance [SECTION] [--nodes 1|3] [--write]
-                 run the conformance table, or what belongs to a section such as 3.3, on one node and on three;
-                 --write renews docs/conformance.md
-  package deb    build the package for Debian around a release binary
+                 run the conformance table, or one section such as 3.3, on one node and on three;
+                 --write regenerates docs/conformance.md
+  package deb|tar
+                 build a Debian package or a tarball, with the manual, in target/package
   deploy-check [--write] [CHECK...]
-                 try out what is in deploy/ with the programs that are installed, all or the checks whose names begin so;
-                 --write renews deploy/kubernetes/quorate.yaml
+                 test the files in deploy/ with the tools that are installed; CHECK selects checks by prefix;
+                 --write regenerates deploy/kubernetes/quorate.yaml; QUORATE_BIN selects an existing binary
   dashboard [--only WORDS] [--shots DIR] [--base URL] [--mqtt-port N] [--admin-port N]
-                 test the dashboard's scripts, then make journeys through it in a browser on a cluster of three nodes
+                 test the dashboard's scripts, then drive it in a browser against a three-node cluster
                  (docs/operations/dashboard.md)
-  help           this text";
+  help           print this text";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -70,7 +77,7 @@ fn main() -> ExitCode {
 
 fn run(arguments: &[String]) -> Result<()> {
     let Some((task, rest)) = arguments.split_first() else {
-        bail!("no task named\n{USAGE}");
+        bail!("no task given\n{USAGE}");
     };
     let free = [
         "sim",
@@ -82,6 +89,7 @@ fn run(arguments: &[String]) -> Result<()> {
         "deploy-check",
         "dashboard",
         "package",
+        "interface",
     ];
     if !free.contains(&task.as_str()) && !rest.is_empty() {
         bail!("{task} takes no arguments\n{USAGE}");
@@ -91,6 +99,7 @@ fn run(arguments: &[String]) -> Result<()> {
         "ci" => ci::ci(&root),
         "fix" => ci::fix(&root),
         "tidy" => tidy::run(&root),
+        "interface" => interface::run(&root, rest),
         "sim" => ci::sim(&root, rest),
         "fuzz" => fuzz::run(&root, rest),
         "interop" => interop::run(&root, rest),
@@ -104,7 +113,7 @@ fn run(arguments: &[String]) -> Result<()> {
             println!("{USAGE}");
             Ok(())
         }
-        other => bail!("no task is called {other:?}\n{USAGE}"),
+        other => bail!("unknown task {other:?}\n{USAGE}"),
     }
 }
 

@@ -1,17 +1,27 @@
 //! The rules of the repository as checks: what no compiler and no clippy lint would notice.
 //!
-//! Owns: reading the tree once, running each rule on it, the shape of a finding.
+//! Owns: reading the tree once, running each rule on it.
 //! Does not: change anything.
-//! Invariants: each rule is proven by a doctored example in `tests`; the tree itself is checked by a unit test,
+//! Invariants: each rule is proven by a doctored example in its tests; the tree itself is checked by a unit test,
 //! so that plain `cargo test` holds the rules too.
 //! See: STYLE.md.
 
+mod circles;
 mod dependencies;
 mod documents;
 mod finding;
+mod hints;
+mod imports;
+mod limits;
+mod manual;
+mod prose;
+mod released;
+mod rooms;
 mod source;
 mod source_rules;
 pub mod telemetry;
+#[cfg(test)]
+mod testing;
 #[cfg(test)]
 mod tests;
 
@@ -23,7 +33,8 @@ use serde_json::Value;
 
 use self::finding::Finding;
 use crate::cargo::cargo_metadata;
-use crate::tree::{TextFile, text_files};
+use crate::interface;
+use crate::tree::{TextFile, files_where, text_files, text_of};
 
 /// Checks the tree and prints every finding; an error when there is one.
 pub fn run(root: &Path) -> Result<()> {
@@ -43,10 +54,21 @@ pub fn check(root: &Path) -> Result<Vec<Finding>> {
     let rust = text_files(root, "rs")?;
     let markdown = text_files(root, "md")?;
     let sources = source::read(&rust);
+    let interfaces = files_where(root, |path| path.starts_with(interface::FOLDER))?;
+    let shipped = files_where(root, |path| {
+        path.starts_with("deploy/") || path.starts_with("crates/server/dashboard/")
+    })?;
     let mut findings = dependencies::check(&cargo_metadata(root)?)?;
     findings.extend(source_rules::check(&sources));
     findings.extend(documents::check(&markdown, &sources, &|path| root.join(path).exists()));
     findings.extend(documents::check_code_map(&markdown, &crate_folders(root)?));
+    findings.extend(rooms::check(&sources));
+    findings.extend(circles::check(&sources));
+    findings.extend(released::check(&interfaces));
+    findings.extend(manual::check(&markdown, text_of(&interfaces, interface::CURRENT)));
+    findings.extend(limits::check(&markdown, &sources));
+    findings.extend(hints::check(&markdown, &sources, &shipped));
+    findings.extend(prose::check(&markdown));
     findings.extend(check_lints(root)?);
     findings.extend(check_fuzz_lock(root)?);
     findings.extend(check_image_tags(root)?);

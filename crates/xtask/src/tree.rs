@@ -16,6 +16,24 @@ pub struct TextFile {
     pub text: String,
 }
 
+impl TextFile {
+    /// Whether the file is a page of the manual, which the packages install.
+    pub fn is_manual(&self) -> bool {
+        self.path.ends_with(".md") && (self.path.starts_with("docs/") || !self.path.contains('/'))
+    }
+
+    /// Whether the page describes today's program. The changelog and the decision records also name things that were
+    /// removed or never built.
+    pub fn describes_present(&self) -> bool {
+        self.is_manual() && self.path != "CHANGELOG.md" && !self.path.starts_with("docs/decisions/")
+    }
+}
+
+/// The content of the file at `path`; empty if there is no such file.
+pub fn text_of<'a>(files: &'a [TextFile], path: &str) -> &'a str {
+    files.iter().find(|file| file.path == path).map_or("", |file| &file.text)
+}
+
 /// Reads a file.
 pub fn read(path: &Path) -> Result<String> {
     fs::read_to_string(path).with_context(|| format!("read {}", path.display()))
@@ -28,6 +46,11 @@ pub fn write(path: &Path, text: &str) -> Result<()> {
 
 /// Every file with this extension below `root`, sorted by path.
 pub fn text_files(root: &Path, extension: &str) -> Result<Vec<TextFile>> {
+    files_where(root, |path| Path::new(path).extension().is_some_and(|found| found == extension))
+}
+
+/// Every file below `root` whose relative path is wanted, sorted by path. Bytes that are not UTF-8 are replaced.
+pub fn files_where(root: &Path, wanted: impl Fn(&str) -> bool) -> Result<Vec<TextFile>> {
     let mut files = Vec::new();
     let mut folders = vec![root.to_path_buf()];
     while let Some(folder) = folders.pop() {
@@ -38,8 +61,9 @@ pub fn text_files(root: &Path, extension: &str) -> Result<Vec<TextFile>> {
                 if !FOLDERS_SKIPPED.contains(&name.as_str()) {
                     folders.push(path);
                 }
-            } else if path.extension().is_some_and(|found| found == extension) {
-                let text = fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))?;
+            } else if wanted(&relative(root, &path)) {
+                let bytes = fs::read(&path).with_context(|| format!("read {}", path.display()))?;
+                let text = String::from_utf8_lossy(&bytes).into_owned();
                 files.push(TextFile { path: relative(root, &path), text });
             }
         }

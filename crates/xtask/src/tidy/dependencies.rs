@@ -11,15 +11,27 @@ use serde_json::Value;
 use super::finding::Finding;
 
 /// Each package of the workspace with the packages of the workspace it may use, in any kind of dependency.
-const EDGES_ALLOWED: [(&str, &[&str]); 12] = [
+const EDGES_ALLOWED: [(&str, &[&str]); 14] = [
     ("quorate-codec", &[]),
     ("quorate-connection", &["quorate-codec"]),
     ("quorate-state", &["quorate-codec"]),
     ("quorate-node", &["quorate-codec", "quorate-connection", "quorate-state"]),
     ("quorate-storage", &[]),
     ("quorate-api", &[]),
-    ("quorate-server", &["quorate-codec", "quorate-state", "quorate-node", "quorate-storage", "quorate-api"]),
-    ("quorate", &["quorate-codec", "quorate-api", "quorate-server"]),
+    ("quorate-config", &["quorate-codec", "quorate-state"]),
+    ("quorate-client", &["quorate-codec"]),
+    (
+        "quorate-server",
+        &[
+            "quorate-config",
+            "quorate-codec",
+            "quorate-state",
+            "quorate-node",
+            "quorate-storage",
+            "quorate-api",
+        ],
+    ),
+    ("quorate", &["quorate-codec", "quorate-api", "quorate-config", "quorate-client", "quorate-server"]),
     ("quorate-sim", &["quorate-codec", "quorate-state", "quorate-node", "quorate-storage"]),
     ("quorate-tests", &["quorate-codec", "quorate-api"]),
     ("quorate-faults", &["quorate-api", "quorate-tests"]),
@@ -50,13 +62,15 @@ const BANNED_IN_PURE: [&str; 16] = [
 ];
 
 /// Packages whose errors are matched on by their callers: typed errors only.
-const TYPED_ERRORS: [&str; 7] = [
+const TYPED_ERRORS: [&str; 9] = [
     "quorate-codec",
     "quorate-connection",
     "quorate-state",
     "quorate-node",
     "quorate-storage",
     "quorate-api",
+    "quorate-config",
+    "quorate-client",
     "quorate-server",
 ];
 

@@ -7,6 +7,7 @@
 use super::finding::Finding;
 use super::source::{Source, is_word};
 use super::source_rules::{machine_folders, names_machine_path};
+use crate::markdown::{code_spans, has_anchor, links, prose};
 use crate::tree::TextFile;
 
 /// Findings in documents, and in comments that name documents. `exists` takes a path relative to the root.
@@ -27,7 +28,7 @@ pub fn check(markdown: &[TextFile], sources: &[Source], exists: &dyn Fn(&str) ->
             for target in links(line) {
                 findings.extend(broken_link(file, markdown, number, &target, exists));
             }
-            for path in named_documents(line).filter(|path| !exists(path)) {
+            for path in named_documents(line).chain(named_sources(line)).filter(|path| !exists(path)) {
                 findings.push(finding(file, number, "link", format!("{path} does not exist")));
             }
         }
@@ -62,30 +63,6 @@ fn finding(file: &TextFile, line: usize, rule: &'static str, message: String) ->
     Finding { path: file.path.clone(), line, rule, message }
 }
 
-/// Lines outside code blocks, with their number from 1.
-fn prose(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    let mut fenced = false;
-    text.lines().enumerate().filter_map(move |(index, line)| {
-        let fence = line.trim_start().starts_with("```");
-        if fence {
-            fenced = !fenced;
-        }
-        (!fence && !fenced).then_some((index + 1, line))
-    })
-}
-
-/// Targets of the inline links of a line.
-fn links(line: &str) -> Vec<String> {
-    let mut targets = Vec::new();
-    let mut rest = line;
-    while let Some((_, behind)) = rest.split_once("](") {
-        let target = behind.split([')', ' ']).next().unwrap_or_default();
-        targets.push(target.to_string());
-        rest = behind;
-    }
-    targets
-}
-
 fn broken_link(
     file: &TextFile,
     markdown: &[TextFile],
@@ -102,8 +79,7 @@ fn broken_link(
         return Some(finding(file, line, "link", format!("{target} does not exist")));
     }
     let document = markdown.iter().find(|other| other.path == resolved)?;
-    let found = anchor.is_empty()
-        || prose(&document.text).any(|(_, line)| heading_anchor(line) == Some(anchor.into()));
+    let found = has_anchor(&document.text, anchor);
     (!found).then(|| finding(file, line, "link", format!("{target}: no such heading")))
 }
 
@@ -123,14 +99,6 @@ fn resolve(from: &str, path: &str) -> String {
     parts.join("/")
 }
 
-/// The anchor that a heading gets: lower case, spaces as hyphens, no punctuation.
-fn heading_anchor(line: &str) -> Option<String> {
-    let title = line.strip_prefix('#')?.trim_start_matches('#').trim();
-    let kept = title.to_lowercase();
-    let kept = kept.chars().filter(|c| is_word(*c) || matches!(c, ' ' | '-'));
-    Some(kept.map(|c| if c == ' ' { '-' } else { c }).collect())
-}
-
 /// Every `docs/….md` that a text names.
 fn named_documents(text: &str) -> impl Iterator<Item = String> + '_ {
     text.match_indices("docs/").filter_map(|(position, _)| {
@@ -141,4 +109,13 @@ fn named_documents(text: &str) -> impl Iterator<Item = String> + '_ {
         let starts = !before.is_some_and(|c| is_word(c) || matches!(c, '/' | '.' | '-'));
         (starts && path.ends_with(".md")).then(|| path.to_string())
     })
+}
+
+/// Every code span that is a plain path below `crates/` or `deploy/`.
+fn named_sources(line: &str) -> impl Iterator<Item = String> + '_ {
+    let paths = code_spans(line).filter(|span| span.starts_with("crates/") || span.starts_with("deploy/"));
+    // Capitals may be a placeholder, as in `interface/VERSION.txt`.
+    let is_plain =
+        |path: &&str| path.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '_' | '-' | '.' | '/'));
+    paths.filter(is_plain).map(str::to_owned)
 }

@@ -228,12 +228,14 @@ pub fn is_word(c: char) -> bool {
 /// First and last line index of every item behind a test attribute.
 fn test_items(code: &[char]) -> Vec<(usize, usize)> {
     let text: String = code.iter().collect();
+    let line_ends: Vec<usize> =
+        (0..).zip(code).filter(|(_, c)| **c == '\n').map(|(index, _)| index).collect();
     let mut items = Vec::new();
     for attribute in ["#[cfg(test)]", "#[cfg(any(test", "#[cfg(all(test", "#[test]", "#[tokio::test"] {
         for (byte, _) in text.match_indices(attribute) {
             let start = text.get(..byte).map_or(0, |before| before.chars().count());
             let end = end_of_item(code, start);
-            let line_of = |index: usize| code.iter().take(index).filter(|c| **c == '\n').count();
+            let line_of = |index: usize| line_ends.partition_point(|end| *end < index);
             items.push((line_of(start), line_of(end)));
         }
     }
@@ -250,9 +252,12 @@ fn end_of_item(code: &[char], start: usize) -> usize {
             index += 1;
         }
     }
+    // A field, variant or match arm ends with its line. The commas of a `where` clause are on later lines.
+    let first_line = code.iter().skip(index).take_while(|c| **c != '\n').count() + index;
     while let Some(c) = code.get(index) {
         match c {
-            ';' => return index,
+            ';' | '}' => return index,
+            ',' if index + 1 == first_line => return index,
             '{' => return closing(code, index),
             '(' | '[' => index = closing(code, index) + 1,
             _ => index += 1,

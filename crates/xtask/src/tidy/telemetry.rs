@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use super::finding::Finding;
 use super::source::is_word;
-use crate::tree::TextFile;
+use crate::tree::{TextFile, text_of};
 
 /// Rules.
 pub const RULES: &str = "deploy/prometheus/quorate.rules.yml";
@@ -21,7 +21,7 @@ const METRICS_PAGE: &str = "docs/metrics.md";
 
 /// Findings in these files; one that is missing has none.
 pub fn check(files: &[TextFile]) -> Vec<Finding> {
-    let text = |path: &str| files.iter().find(|file| file.path == path).map_or("", |file| &file.text);
+    let text = |path: &str| text_of(files, path);
     let mut findings = Vec::new();
     let alerts = alerts(text(RULES));
     let headings: BTreeSet<&str> =
@@ -30,11 +30,11 @@ pub fn check(files: &[TextFile]) -> Vec<Finding> {
         text(RULE_TESTS).lines().filter_map(|line| line.strip_prefix("  - name: ")).collect();
     for alert in &alerts {
         for problem in problems(alert, &headings, &tested) {
-            findings.push(finding(RULES, alert.line, "alert", format!("{} {problem}", alert.name)));
+            findings.push(Finding::new(RULES, alert.line, "alert", format!("{} {problem}", alert.name)));
         }
     }
     for heading in headings.iter().filter(|heading| !alerts.iter().any(|alert| alert.name == **heading)) {
-        findings.push(finding(ALERTS_PAGE, 0, "alert", format!("no alert is called {heading}")));
+        findings.push(Finding::new(ALERTS_PAGE, 0, "alert", format!("no alert is called {heading}")));
     }
     let known = metrics_of(text(METRICS_PAGE));
     for path in [RULES, RULE_TESTS, DASHBOARD] {
@@ -42,7 +42,7 @@ pub fn check(files: &[TextFile]) -> Vec<Finding> {
             let unknown = names_of_metrics(line).filter(|name| !is_known(name, &known));
             findings.extend(unknown.map(|name| {
                 let message = format!("{name} is no metric of {METRICS_PAGE}");
-                finding(path, number + 1, "metric", message)
+                Finding::new(path, number + 1, "metric", message)
             }));
         }
     }
@@ -110,8 +110,4 @@ fn is_known(name: &str, known: &BTreeSet<&str>) -> bool {
     let suffixes = ["_bucket", "_sum", "_count"];
     let family = suffixes.iter().find_map(|suffix| name.strip_suffix(suffix));
     known.contains(name) || family.is_some_and(|family| known.contains(family))
-}
-
-fn finding(path: &str, line: usize, rule: &'static str, message: String) -> Finding {
-    Finding { path: path.to_owned(), line, rule, message }
 }

@@ -57,6 +57,9 @@ fn dependency_against_the_direction_is_flagged() {
     check_edge("quorate-storage", "quorate-node", Some("dev"), 1);
     check_edge("quorate-server", "quorate-connection", None, 1);
     check_edge("quorate", "quorate-node", None, 1);
+    check_edge("quorate-config", "quorate-server", None, 1);
+    check_edge("quorate-client", "quorate-state", None, 1);
+    check_edge("quorate-server", "quorate-client", None, 1);
     check_edge("quorate-api", "quorate-codec", None, 1);
     check_edge("quorate-node", "quorate-state", None, 0);
     check_edge("quorate", "quorate-server", None, 0);
@@ -229,6 +232,7 @@ fn document_with_broken_link_is_flagged() {
     check_document("See [a page](https://example.org/x).\n", &[]);
     check_document("See [nothing](nothing.md).\n", &["link"]);
     check_document("See [no heading](../glossary.md#three-words).\n", &["link"]);
+    check_document("See `crates/gone.rs`, `crates/*/src` and `crates/NAME`.\n", &["link"]);
     check_document("See `docs/nothing.md`.\n", &["link"]);
     check_document("```\n[nothing](nothing.md)\n```\n", &[]);
     check_document(&format!("Look into {}x.\n", source_rules::machine_folders()[0]), &["machine-path"]);
