@@ -11,6 +11,7 @@ mod front_door;
 mod keepalived;
 mod kubernetes;
 mod systemd;
+mod tarball;
 
 use std::fs;
 use std::path::Path;
@@ -22,7 +23,7 @@ use crate::cargo::{cargo, target_folder};
 
 type Check = (&'static str, fn(&Bench) -> Result<Checked>);
 
-const CHECKS: [Check; 15] = [
+const CHECKS: [Check; 16] = [
     ("systemd-verify", systemd::verify),
     ("systemd-security", systemd::security),
     ("systemd-notify", systemd::notify),
@@ -32,6 +33,7 @@ const CHECKS: [Check; 15] = [
     ("kubernetes-founding", kubernetes::founding),
     ("debian-package", debian::package),
     ("debian-lintian", debian::lintian),
+    ("tarball", tarball::unpack),
     ("keepalived-files", keepalived::files),
     ("keepalived-address", keepalived::address),
     ("container-image", container::image),
@@ -40,17 +42,23 @@ const CHECKS: [Check; 15] = [
     ("front-door-cluster", front_door::cluster),
 ];
 
-/// Runs all checks, or those whose names begin with one of `names`; `--write` among them makes anew what is made.
+/// Runs all checks, or those whose names begin with one of `names`; `--write` among them regenerates the generated files.
 pub fn run(root: &Path, names: &[String]) -> Result<()> {
-    cargo(root, &["build", "--locked", "--package", "quorate"], &[])?;
     let target = target_folder(root)?;
+    let binary = match std::env::var_os("QUORATE_BIN") {
+        Some(binary) => fs::canonicalize(binary).context("find the program that QUORATE_BIN names")?,
+        None => {
+            cargo(root, &["build", "--locked", "--package", "quorate"], &[])?;
+            target.join("debug").join("quorate")
+        }
+    };
     let scratch = target.join("deploy-check");
     if scratch.exists() {
         fs::remove_dir_all(&scratch).with_context(|| format!("remove {}", scratch.display()))?;
     }
     let write = names.iter().any(|name| name == "--write");
     let names: Vec<&String> = names.iter().filter(|name| *name != "--write").collect();
-    let bench = Bench { root: root.to_owned(), binary: target.join("debug").join("quorate"), scratch, write };
+    let bench = Bench { root: root.to_owned(), binary, scratch, write };
     let chosen =
         |name: &str| names.is_empty() || names.iter().any(|wanted| name.starts_with(wanted.as_str()));
     let (mut passed, mut skipped, mut failed) = (0, Vec::new(), Vec::new());
@@ -74,7 +82,7 @@ pub fn run(root: &Path, names: &[String]) -> Result<()> {
     }
     if passed == 0 && skipped == "none" {
         let known: Vec<&str> = CHECKS.iter().map(|(name, _)| *name).collect();
-        bail!("no check is called so; there are {}", known.join(", "));
+        bail!("unknown check; the checks are {}", known.join(", "));
     }
     fs::remove_dir_all(&bench.scratch).or_else(|error| match error.kind() {
         std::io::ErrorKind::NotFound => Ok(()),

@@ -1,10 +1,11 @@
-//! `cargo xtask package deb`: a package for Debian, built with dpkg-deb alone.
+//! `cargo xtask package`: a Debian package, built with dpkg-deb alone, or a tarball. Both include the manual.
 //!
 //! Owns: what is in the package and where. Does not: publish; build for another architecture than that of this machine.
 //! Invariants: equal sources and an equal binary give an equal package, byte for byte; every file in it belongs to root;
 //! dependencies come from the binary, not from memory.
 //! See: docs/operations/deploy.md.
 
+use std::env::consts::{ARCH, OS};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -14,29 +15,40 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::cargo::{cargo, cargo_metadata, target_folder};
 use crate::process::{has, output};
-use crate::tree::{read, write};
+use crate::tree::{read, text_files, write};
 
-/// Who is named in the package.
+/// The maintainer that the package names.
 const MAINTAINER: &str = "The Quorate authors <quorate@example.net>";
+
+/// Files that the manual links to or tells the reader to copy.
+const MANUAL_ATTACHMENTS: &[&str] = &[
+    "LICENSE",
+    "crates/sim/ledger.md",
+    "deploy/grafana/quorate.json",
+    "deploy/helm/quorate/values.yaml",
+    "deploy/keepalived/balancers.conf",
+    "deploy/keepalived/nodes.conf",
+    "deploy/prometheus/quorate.rules.yml",
+    "deploy/systemd/quorate.service",
+];
 
 /// Builds the release binary and the package; says where it is.
 pub fn run(root: &Path, arguments: &[String]) -> Result<()> {
-    if arguments != ["deb"] {
-        bail!("usage: cargo xtask package deb");
-    }
+    let build = match arguments {
+        [format] if format == "deb" => deb,
+        [format] if format == "tar" => tarball,
+        _ => bail!("usage: cargo xtask package deb|tar"),
+    };
     cargo(root, &["build", "--locked", "--release", "--package", "quorate"], &[])?;
     let target = target_folder(root)?;
-    let package = deb(root, &target.join("release").join("quorate"), &target.join("package"))?;
+    let package = build(root, &target.join("release").join("quorate"), &target.join("package"))?;
     println!("{}", package.display());
     Ok(())
 }
 
-/// Builds the package around a binary; `folder` is made anew. Gives the file.
+/// Builds the Debian package for `binary` in `folder` and returns its path.
 pub fn deb(root: &Path, binary: &Path, folder: &Path) -> Result<PathBuf> {
-    if folder.exists() {
-        fs::remove_dir_all(folder).with_context(|| format!("remove {}", folder.display()))?;
-    }
-    let tree = folder.join("tree");
+    let tree = prepare(folder, ".deb")?;
     let deploy = root.join("deploy");
     fill(root, binary, &tree)?;
     let version = version(root)?;
@@ -68,14 +80,40 @@ pub fn deb(root: &Path, binary: &Path, folder: &Path) -> Result<PathBuf> {
     Ok(package)
 }
 
-/// What is installed, without DEBIAN.
+/// Builds the tarball for `binary` in `folder` and returns its path. Its one directory is laid out like `/usr/local`.
+pub fn tarball(root: &Path, binary: &Path, folder: &Path) -> Result<PathBuf> {
+    let tree = prepare(folder, ".tar.gz")?;
+    let name = format!("quorate-{}-{ARCH}-{OS}", version(root)?);
+    fill_prefix(root, binary, &tree.join(&name))?;
+    modes(&tree)?;
+    let package = folder.join(format!("{name}.tar.gz"));
+    let mut tar = Command::new("tar");
+    tar.args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner"]);
+    tar.arg(format!("--mtime=@{}", date(root)?.trim()));
+    output(tar.arg("-czf").arg(&package).arg("-C").arg(&tree).arg(name))?;
+    Ok(package)
+}
+
+/// Returns the path for a fresh staging tree. Removes older packages with this ending, so that the wildcard in the
+/// manual's install command matches one file.
+fn prepare(folder: &Path, ending: &str) -> Result<PathBuf> {
+    let tree = folder.join("tree");
+    fs::create_dir_all(folder).with_context(|| format!("create {}", folder.display()))?;
+    for entry in fs::read_dir(folder)? {
+        let path = entry?.path();
+        if path == tree {
+            fs::remove_dir_all(&path).with_context(|| format!("remove {}", path.display()))?;
+        } else if path.to_string_lossy().ends_with(ending) {
+            fs::remove_file(&path).with_context(|| format!("remove {}", path.display()))?;
+        }
+    }
+    Ok(tree)
+}
+
+/// Installs the contents of the Debian package, except its control files.
 fn fill(root: &Path, binary: &Path, tree: &Path) -> Result<()> {
     let deploy = root.join("deploy");
-    let program = tree.join("usr/bin/quorate");
-    install(binary, &program, 0o755)?;
-    if has("strip") {
-        output(Command::new("strip").arg("--strip-debug").arg(&program))?;
-    }
+    fill_prefix(root, binary, &tree.join("usr"))?;
     for (from, to) in [
         ("debian/quorate.toml", "etc/quorate/quorate.toml"),
         ("systemd/quorate.service", "lib/systemd/system/quorate.service"),
@@ -90,26 +128,46 @@ fn fill(root: &Path, binary: &Path, tree: &Path) -> Result<()> {
     compressed(&read(&root.join("CHANGELOG.md"))?, &doc.join("NEWS"))?;
     let day = output(Command::new("date").args(["-u", "-R", "-d", &format!("@{}", date(root)?.trim())]))?;
     let changes = format!(
-        "quorate ({}) unstable; urgency=medium\n\n  * What is new is in NEWS.gz.\n\n -- {MAINTAINER}  {}\n",
+        "quorate ({}) unstable; urgency=medium\n\n  * See NEWS.gz for the changes.\n\n -- {MAINTAINER}  {}\n",
         version(root)?,
         day.trim()
     );
     compressed(&changes, &doc.join("changelog"))?;
-    let pages = tree.join("usr/share/man/man1");
+    Ok(())
+}
+
+/// Installs the files that both formats share: the program, the manual, man pages and completions.
+fn fill_prefix(root: &Path, binary: &Path, prefix: &Path) -> Result<()> {
+    let program = prefix.join("bin/quorate");
+    install(binary, &program, 0o755)?;
+    if has("strip") {
+        output(Command::new("strip").arg("--strip-debug").arg(&program))?;
+    }
+    install_manual(root, &prefix.join("share/doc/quorate"))?;
+    let pages = prefix.join("share/man/man1");
     output(Command::new(binary).args(["man", "--dir"]).arg(&pages))?;
     for page in fs::read_dir(&pages)? {
         output(Command::new("gzip").arg("-9nf").arg(page?.path()))?;
     }
     for (shell, to) in [
-        ("bash", "usr/share/bash-completion/completions/quorate"),
-        ("zsh", "usr/share/zsh/vendor-completions/_quorate"),
-        ("fish", "usr/share/fish/vendor_completions.d/quorate.fish"),
+        ("bash", "share/bash-completion/completions/quorate"),
+        ("zsh", "share/zsh/vendor-completions/_quorate"),
+        ("fish", "share/fish/vendor_completions.d/quorate.fish"),
     ] {
-        let file = tree.join(to);
+        let file = prefix.join(to);
         fs::create_dir_all(file.parent().context("a folder for the file")?)?;
         write(&file, &output(Command::new(binary).args(["completions", shell]))?)?;
     }
     Ok(())
+}
+
+/// Installs the pages uncompressed and at their paths in the repository, so that links and hints work.
+fn install_manual(root: &Path, to: &Path) -> Result<()> {
+    let pages = text_files(root, "md")?;
+    let manual = pages.iter().filter(|page| page.is_manual()).map(|page| page.path.as_str());
+    manual
+        .chain(MANUAL_ATTACHMENTS.iter().copied())
+        .try_for_each(|path| install(&root.join(path), &to.join(path), 0o644))
 }
 
 fn control_text(version: &str, architecture: &str, kilobytes: Option<&str>, binary: &[u8]) -> Result<String> {
@@ -128,8 +186,8 @@ Description: MQTT broker cluster that loses nothing it has acknowledged
  A broker for MQTT 3.1, 3.1.1 and 5.0 in one program: nodes replicate what
  they acknowledge, and any minority of them may be lost.
  .
- The package has the program and a unit for systemd. It starts nothing: a
- node has to be configured before its first start.
+ The package contains the program, its manual and a systemd unit. It starts
+ nothing: configure the node before its first start.
 ",
         size = kilobytes.unwrap_or("0"),
     ))
@@ -178,7 +236,7 @@ fn compressed(text: &str, to: &Path) -> Result<()> {
     output(Command::new("gzip").args(["-9nf"]).arg(to)).map(|_| ())
 }
 
-/// Whatever the mask of whoever builds it.
+/// Sets permissions that do not depend on the umask.
 fn modes(folder: &Path) -> Result<()> {
     fs::set_permissions(folder, fs::Permissions::from_mode(0o755))?;
     for entry in fs::read_dir(folder)? {
@@ -197,6 +255,28 @@ fn modes(folder: &Path) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::markdown::{links, prose};
+
+    #[test]
+    fn links_of_the_installed_manual_resolve() {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+        let folder = std::env::temp_dir().join(format!("quorate-manual-{}", std::process::id()));
+        install_manual(&root, &folder).unwrap();
+        let pages = text_files(&folder, "md").unwrap();
+        let mut broken = Vec::new();
+        for page in &pages {
+            let targets = prose(&page.text).flat_map(|(_, line)| links(line));
+            for target in targets.filter(|target| !target.contains(':')) {
+                let path = target.split('#').next().unwrap();
+                if !folder.join(&page.path).with_file_name(path).exists() {
+                    broken.push(format!("{}: {target}", page.path));
+                }
+            }
+        }
+        fs::remove_dir_all(&folder).unwrap();
+        assert!(pages.iter().any(|page| page.path == "docs/operations/deploy.md"));
+        assert!(broken.is_empty(), "add the targets to MANUAL_ATTACHMENTS: {broken:#?}");
+    }
 
     #[test]
     fn newest_version_of_glibc_is_asked_for() {

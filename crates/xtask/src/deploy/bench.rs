@@ -24,7 +24,7 @@ pub struct Bench {
     pub binary: PathBuf,
     /// A folder for files, emptied before.
     pub scratch: PathBuf,
-    /// Files that are made from others are made anew.
+    /// Regenerate the generated files.
     pub write: bool,
 }
 

@@ -13,13 +13,15 @@ use crate::process::{has, output};
 use crate::tree::read;
 
 /// Files that must be in the package.
-const FILES: [&str; 8] = [
+const FILES: [&str; 10] = [
     "./usr/bin/quorate",
     "./etc/quorate/quorate.toml",
     "./lib/systemd/system/quorate.service",
     "./usr/lib/sysusers.d/quorate.conf",
     "./usr/share/doc/quorate/copyright",
     "./usr/share/doc/quorate/changelog.gz",
+    "./usr/share/doc/quorate/README.md",
+    "./usr/share/doc/quorate/docs/operations/replace-node.md",
     "./usr/share/man/man1/quorate.1.gz",
     "./usr/share/bash-completion/completions/quorate",
 ];
