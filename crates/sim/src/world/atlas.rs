@@ -23,6 +23,9 @@ use crate::oracle::Event;
 /// Hosts that may lose their state in a run, one after another.
 const STRIKES_MAX: u32 = 3;
 
+/// Where the files of bodies are.
+const BODIES: &str = "bodies/";
+
 /// Damage that a node has not found.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Wound {
@@ -41,7 +44,7 @@ impl World {
             && self
                 .hosts
                 .iter()
-                .all(|host| host.wound.is_none() && !host.given_up && (!host.joining || host.absent))
+                .all(|host| !host.has_damage() && !host.given_up && (!host.joining || host.absent))
             && self.is_whole()
     }
 
@@ -71,7 +74,7 @@ impl World {
         let what = match self.random.below(10) {
             0 => self.lose_segment(place),
             1 | 2 => self.damage_checkpoint(place),
-            3 => self.garble(place, "bodies/"),
+            3 => self.garble(place, BODIES),
             _ => self.garble(place, "log/segment-"),
         };
         let Some(what) = what else { return };
@@ -110,6 +113,9 @@ impl World {
             .collect();
         if written.is_empty() {
             return None;
+        }
+        if prefix == BODIES {
+            self.hosts[place].damaged_bodies = Some(path.clone());
         }
         let sector = *self.random.pick(&written);
         let flips = if self.random.permille(700) { 1 + self.random.below(3) } else { SECTOR_BYTES };
@@ -208,6 +214,12 @@ impl World {
 }
 
 impl Host {
+    /// Whether its disk has damage that may yet cost the node its state.
+    fn has_damage(&self) -> bool {
+        let exists = |damaged: &String| self.disk.files().iter().any(|(path, _)| path == damaged);
+        self.wound.is_some() || self.damaged_bodies.as_ref().is_some_and(exists)
+    }
+
     /// The next operations of this kind on such files fail.
     pub(super) fn arm(&self, operation: Operation, path: &str, kind: DiskFaultKind, times: u64) {
         self.faulty.arm(DiskFault { operation, path_contains: path.to_owned(), after: 0, times, kind });

@@ -308,6 +308,7 @@ impl World {
         host.faulty = FaultyDisk::new(Arc::new(host.disk.clone()), 0);
         host.full = false;
         host.wound = None;
+        host.damaged_bodies = None;
         host.astray_seen = None;
         host.checkpoints = MemoryCheckpoints::new();
         if self.mutant == Some(Mutant::DamagedKeepsIdentity) {

@@ -54,6 +54,8 @@ pub(super) struct Host {
     pub(super) checkpoints: MemoryCheckpoints,
     /// Damage that its node has not found.
     pub(super) wound: Option<Wound>,
+    /// A damaged file of bodies. A start does not read bodies, so the damage lasts as long as the file.
+    pub(super) damaged_bodies: Option<String>,
     /// Its node has found damage that a start does not find, or cannot find what there is: the state is given up at the next
     /// start.
     pub(super) given_up: bool,
@@ -249,6 +251,7 @@ impl Host {
             disk,
             checkpoints: MemoryCheckpoints::new(),
             wound: None,
+            damaged_bodies: None,
             given_up: false,
             full: false,
             astray_seen: None,
