@@ -393,7 +393,7 @@ fn partition_with_wills() -> Partition {
     let segment =
         |stream, commands| Segment { stream, first: StreamSeq(1), confirmed: StreamSeq(0), commands };
     let limits = vec![set_limits(Overflow::DropOldest)];
-    let segments = vec![segment(stream, commands), segment(StreamId::Group(CONTROL), limits)];
+    let segments = vec![segment(StreamId::Group(CONTROL), limits), segment(stream, commands)];
     let batch = Batch { stamp: Timestamp(5_000), segments, leader: vec![] };
     partition.apply(LogIndex(1), &batch.encode(), &mut Vec::new());
     partition

@@ -157,7 +157,7 @@ mod tests {
     #[test]
     fn what_the_configuration_would_not_take_is_refused() {
         for (changes, told) in [
-            (json!({"packet_bytes_max": "1MiB"}), "no limit"),
+            (json!({"packet_bytes_max": "1MiB"}), "no session limit"),
             (json!({"session_expiry_max": 86_400}), "session_expiry_max"),
             (json!({"inflight_max": 0}), "inflight_max"),
             (json!({"overflow": "drop\"\nqueue_messages_max = 1"}), "overflow"),

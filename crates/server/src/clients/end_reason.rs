@@ -185,7 +185,7 @@ mod tests {
     fn other_protocol_is_named_with_the_way_out() {
         for (spoken, awaited, words) in [
             (Spoken::Mqtt, Awaited::Tls, "plain MQTT where the listener expects TLS: switch TLS on"),
-            (Spoken::Mqtt, Awaited::WebSocket, "expects WebSocket: let the client speak WebSocket"),
+            (Spoken::Mqtt, Awaited::WebSocket, "expects WebSocket: use WebSocket in the client"),
             (Spoken::Http, Awaited::Tls, "an HTTP request where the listener expects TLS"),
             (Spoken::Tls, Awaited::WebSocket, "expects WebSocket: switch TLS off"),
             (Spoken::Tls, Awaited::Mqtt, "expects MQTT: switch TLS off"),
