@@ -132,14 +132,16 @@ fn check_live_messages_wait(session: &Connect) {
         // The small window holds most retained messages back until the live ones have been published.
         let mut subscriber = connect(&cluster, 0, &Connect { receive_max: 100, ..session.clone() });
         subscriber.subscribe("many/#").unwrap();
-        publisher.publish("many/live-0", b"new", false, None).unwrap();
-        publisher.publish_acked("many/live-1", b"new", false).unwrap();
 
         let mut retained = BTreeSet::new();
         for count in 0..RETAINED {
             let Publish { topic, retain, .. } = subscriber.receive().unwrap();
             assert!(retain, "{nodes} nodes: {topic} arrived after only {count} retained messages");
             assert!(retained.insert(topic), "a retained message arrived twice");
+            if count == 0 {
+                publisher.publish("many/live-0", b"new", false, None).unwrap();
+                publisher.publish("many/live-1", b"new", false, Some(1)).unwrap();
+            }
         }
         let mut live = [(); 2].map(|()| subscriber.receive().unwrap().topic);
         live.sort();
