@@ -304,6 +304,11 @@ pub enum Command {
         /// Whether live messages wait from now on.
         defer: bool,
     },
+    /// As `Purge`, unless the session has a connection: its client may have returned since an operator chose it. Not before level 3.
+    PurgeOffline {
+        /// Client identifier.
+        client_id: Text,
+    },
     /// End a session at once (operator).
     Purge {
         /// Client identifier.

@@ -88,6 +88,9 @@ pub const WILLS_LEVEL: u32 = 3;
 /// From this level on, operators can change the limits of sessions.
 pub const LIMITS_LEVEL: u32 = 3;
 
+/// From this level on, partitions know `Command::PurgeOffline`.
+pub const PURGE_OFFLINE_LEVEL: u32 = 3;
+
 /// What is fixed when a cluster is bootstrapped.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClusterConfig {
@@ -706,6 +709,7 @@ impl Apply for Control {
             | Command::Enqueue { .. }
             | Command::DeferLive { .. }
             | Command::Purge { .. }
+            | Command::PurgeOffline { .. }
             | Command::ShareJoin { .. }
             | Command::ShareOffline { .. }
             | Command::ShareLeave { .. }

@@ -385,6 +385,13 @@ impl Partition {
         }
     }
 
+    fn purge_offline(&mut self, place: Place, client_id: &str, effects: &mut Vec<Effect>) {
+        if self.sessions.by_client(client_id).is_some_and(|session| session.owner().is_some()) {
+            return self.state.reply(place, Reply::refused(NO_SESSION), effects);
+        }
+        self.purge(place, client_id, effects);
+    }
+
     fn purge(&mut self, place: Place, client_id: &str, effects: &mut Vec<Effect>) {
         let Some(session) = self.sessions.by_client(client_id) else {
             self.state.reply(place, Reply::refused(NO_SESSION), effects);
@@ -469,6 +476,7 @@ impl Partition {
             Command::DeferLive { session, epoch, defer } => {
                 self.defer_live(place, (session, epoch), defer, effects);
             }
+            Command::PurgeOffline { client_id } => self.purge_offline(place, client_id.as_str(), effects),
             Command::Purge { client_id } => self.purge(place, client_id.as_str(), effects),
             Command::NodeDown { node, incarnation } => self.node_down(node, incarnation, effects),
             Command::Release { session, epoch, packet_id } => {
@@ -607,7 +615,7 @@ fn session_info(session: &Session) -> SessionInfo {
     }
 }
 
-/// How `Command::Purge` is refused when there is nothing to end.
+/// How a purge is refused when there is nothing to end.
 pub const NO_SESSION: &str = "the client identifier has no session";
 
 /// Position of a route that was never announced.

@@ -347,6 +347,7 @@ fn level_3_commands() -> Vec<Command> {
         set_limits(Overflow::DropNewest),
         set_limits(Overflow::RejectPublisher),
         Command::DeferLive { session, epoch, defer: true },
+        Command::PurgeOffline { client_id: text("sensor-7") },
     ]
 }
 

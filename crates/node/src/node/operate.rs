@@ -8,7 +8,9 @@
 use bytes::Bytes;
 use quorate_codec::{QoS, ReasonCode, Text, TopicName};
 use quorate_state::command::{AdvertisedListener, BackupStep, Command, Duty, Removal};
-use quorate_state::control::{BACKUP_LEVEL, LIMITS_LEVEL, LISTENERS_LEVEL, MEMBERSHIP_LEVEL, NodeStatus};
+use quorate_state::control::{
+    BACKUP_LEVEL, LIMITS_LEVEL, LISTENERS_LEVEL, MEMBERSHIP_LEVEL, NodeStatus, PURGE_OFFLINE_LEVEL,
+};
 use quorate_state::hash::{partition_of_client, partition_of_topic};
 use quorate_state::{
     BackupId, CONTROL, ConnId, GroupId, Incarnation, LEVEL, Message, NodeId, Reply, SessionId, SessionLimits,
@@ -59,6 +61,8 @@ pub enum Operation {
     },
     /// The session of a client identifier is to end at once, whatever waits for it.
     Purge(Text),
+    /// The same for a session that was seen offline. From level 3 on, it stays if it has a connection by then.
+    PurgeOffline(Text),
     /// The retained message of a topic is to be deleted. Nobody is sent anything.
     DeleteRetained(TopicName),
 }
@@ -100,7 +104,10 @@ impl Node {
             Operation::Remove { node, removal } => (CONTROL, Command::NodeRemove { node, removal }),
             Operation::Finalize { level } => (CONTROL, Command::Finalize { level }),
             Operation::SetLimits { limits, replaces } => (CONTROL, Command::SetLimits { limits, replaces }),
-            Operation::Purge(client_id) => {
+            Operation::PurgeOffline(client_id) if level >= PURGE_OFFLINE_LEVEL => {
+                (partition_of_client(client_id.as_str(), partitions), Command::PurgeOffline { client_id })
+            }
+            Operation::Purge(client_id) | Operation::PurgeOffline(client_id) => {
                 (partition_of_client(client_id.as_str(), partitions), Command::Purge { client_id })
             }
             Operation::DeleteRetained(topic) => {

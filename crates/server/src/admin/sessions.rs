@@ -128,9 +128,11 @@ pub async fn purge_page(
             hint,
         ));
     }
+    let offline_only = query.online == Some(false) || query.offline_for_s.is_some();
+    let purge = if offline_only { Operation::PurgeOffline } else { Operation::Purge };
     let SessionPage { sessions, next, missing_partitions, .. } = page(&admin, query).await?;
     let client_ids = sessions.iter().filter_map(|session| Text::parse(&session.client_id).ok());
-    let ended = operate_all(&admin, client_ids.map(Operation::Purge).collect()).await?;
+    let ended = operate_all(&admin, client_ids.map(purge).collect()).await?;
     tracing::info!(ended, "sessions ended by an operator");
     Ok(Json(PurgedPage { ended, next, missing_partitions }))
 }

@@ -644,6 +644,18 @@ fn purge_ends_a_session_at_once() {
 }
 
 #[test]
+fn purge_of_offline_sessions_spares_a_client_that_has_returned() {
+    let mut group = new();
+    let held = group.connect("c", 1);
+    let purge = || Command::PurgeOffline { client_id: text("c") };
+    assert_eq!(replies(&group.one(purge())), [Reply::refused(NO_SESSION)]);
+    group.disconnect(held);
+    assert_eq!(group.machine.counts().sessions, 1);
+    group.one(purge());
+    assert_eq!(group.machine.counts().sessions, 0);
+}
+
+#[test]
 fn enqueue_sends_retained_messages_with_the_flag_and_identifier() {
     let mut group = new();
     let held = group.connect("c", 1);
