@@ -398,7 +398,7 @@ fn commands_show_and_do_what_the_api_does_and_ask_before_they_destroy() {
         (&["retained", "get", "kept"], "aGVsbG8="),
         (&["queues"], "waits/1"),
         (&["slow-consumers", "--top", "3"], "OLDEST UNACKED"),
-        (&["sessions", "kick", "publisher"], "n1 closes"),
+        (&["sessions", "kick", "publisher"], "n1 is closing"),
         (&["sessions", "purge", "waits/1", "--yes"], "has ended"),
         (&["sessions", "purge", "waits/1", "--yes"], "has no session"),
         (&["retained", "delete", "kept", "-y"], "is deleted"),
@@ -422,7 +422,6 @@ fn commands_show_and_do_what_the_api_does_and_ask_before_they_destroy() {
     assert!(known.session.is_some(), "nobody agreed to its end");
 }
 
-/// All but unreserved characters of RFC 3986 as `%XX`.
 #[test]
 fn who_and_what_takes_most_is_told_for_the_whole_cluster() {
     // Four nodes: every node lacks some partitions.
