@@ -452,7 +452,11 @@ impl Group {
             return;
         }
         if let Some(stamp) = stamped_by_sender(&message) {
-            self.time.heard(stamp, now);
+            if message.term < self.raw.raft.term {
+                self.time.heard(stamp, now);
+            } else {
+                self.time.follow_stamp(stamp, now);
+            }
         }
         let before = (message.get_msg_type() == MessageType::MsgTimeoutNow).then_some(self.raw.raft.term);
         let _ = self.raw.step(message);

@@ -101,6 +101,16 @@ impl GroupTime {
         self.mark = Mark { time, at: now };
     }
 
+    /// The current leader has stamped an entry. If its clock stood still, this one goes back with it: deadlines count from the
+    /// stamp, so a successor that is ahead would reach them early. An entry older than the leader's last word sets nothing back.
+    pub fn follow_stamp(&mut self, stamp: Timestamp, now: Duration) {
+        if stamp >= self.mark.time {
+            self.follow(stamp, now);
+        } else {
+            self.heard(stamp, now);
+        }
+    }
+
     /// The link to a member has ended: it may come back with another clock.
     pub fn forget(&mut self, member: NodeId) {
         self.told.remove(&member);
@@ -229,6 +239,17 @@ mod tests {
         assert!(leads || leader.may_lead(ME, [&voters, &[]], at(later), Some(WallTime(wall.0 + later))));
         let time = i64::try_from(leader.now(at(later)).0).unwrap();
         (time - 10_000 - later, waited)
+    }
+
+    #[test]
+    fn follower_goes_back_with_a_leader_whose_clock_stood_still_but_not_for_an_old_entry() {
+        let mut follower = GroupTime::new(STOOD, None, at(0));
+        follower.follow(Timestamp(20_000), at(0));
+        // The leader missed 450 of these 500 ms.
+        follower.follow_stamp(Timestamp(20_050), at(500));
+        assert_eq!(follower.now(at(2_500)), Timestamp(22_050));
+        follower.follow_stamp(Timestamp(15_000), at(2_500));
+        assert_eq!(follower.now(at(2_500)), Timestamp(22_050));
     }
 
     /// An hour, but for what the origin may have moved.
