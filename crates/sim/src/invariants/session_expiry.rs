@@ -33,8 +33,11 @@ struct Client {
 
 /// From when on a session certainly had no connection for the cluster, if its client lost it then.
 fn offline_from(over: Duration, blackouts: &[(Duration, Duration)]) -> Duration {
-    let hides = |(from, until): &&(Duration, Duration)| *from <= over + KNOWN_AFTER && over <= *until;
-    blackouts.iter().rfind(hides).map_or(over, |(_, until)| *until + LATE_MAX)
+    // The next blackout may come before the cluster has noticed what the last one did.
+    blackouts.iter().fold(over, |offline, &(from, until)| {
+        let hides = from <= offline + KNOWN_AFTER && over <= until;
+        if hides { until + LATE_MAX } else { offline }
+    })
 }
 
 pub fn check(history: &History) -> Result<(), Broken> {
@@ -140,6 +143,13 @@ mod tests {
         };
         assert!(judged(8).is_err());
         assert_eq!(judged(10), Ok(()));
+    }
+
+    #[test]
+    fn second_blackout_delays_expiry_only_if_the_cluster_had_no_time_between_them() {
+        let at = Duration::from_secs;
+        assert_eq!(offline_from(at(10), &[(at(10), at(20)), (at(21), at(40))]), at(40) + LATE_MAX);
+        assert_eq!(offline_from(at(10), &[(at(10), at(20)), (at(25), at(40))]), at(20) + LATE_MAX);
     }
 
     #[test]
