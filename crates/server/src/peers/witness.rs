@@ -5,6 +5,7 @@
 //! Limits: `WITNESS_TIMEOUT` for all together, `WITNESS_BYTES_MAX` for an answer.
 //! See: docs/decisions/0043-old-disks.md.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_node::witness::{GroupWitness, Shown, Witness};
@@ -32,7 +33,9 @@ struct Answer {
 type GroupAnswer = (u32, u64, u64, u64, u64);
 
 /// Asks these nodes, by name and address, all at once, what they have seen of this one. Gives their names and answers.
-pub async fn ask_all(links: &Arc<Links>, places: Vec<(String, String)>) -> Vec<(String, Witness)> {
+/// A node that has moved comes with several addresses, and the first answer counts.
+pub async fn ask_all(links: &Arc<Links>, places: BTreeSet<(String, String)>) -> Vec<(String, Witness)> {
+    let mut silent: BTreeSet<String> = places.iter().map(|(name, _)| name.clone()).collect();
     let mut asked = JoinSet::new();
     for (name, address) in places {
         let links = links.clone();
@@ -41,20 +44,21 @@ pub async fn ask_all(links: &Arc<Links>, places: Vec<(String, String)>) -> Vec<(
             (name, answer.unwrap_or(Err(PeerError::Timeout)))
         });
     }
-    let (mut witnesses, mut silent) = (Vec::new(), Vec::new());
-    while let Some(answered) = asked.join_next().await {
+    let mut witnesses = Vec::new();
+    while !silent.is_empty()
+        && let Some(answered) = asked.join_next().await
+    {
         match answered {
-            Ok((name, Ok(witness))) => witnesses.push((name, witness)),
+            Ok((name, Ok(witness))) => witnesses.extend(silent.take(&name).map(|name| (name, witness))),
             Ok((name, Err(error))) => {
                 tracing::debug!(peer = name, %error, "cannot ask a node for its record of this one");
-                silent.push(name);
             }
             Err(_) => {}
         }
     }
     if !silent.is_empty() {
         tracing::info!(
-            nodes = silent.join(" "),
+            nodes = Vec::from_iter(silent).join(" "),
             "cannot ask these nodes whether this disk holds the node's latest state"
         );
     }
@@ -108,14 +112,14 @@ pub async fn answer(
 }
 
 /// Names and addresses of the members that control knew at its checkpoint, without this node.
-pub fn members(groups: &[RestoredGroup], own: NodeId) -> Vec<(String, String)> {
+pub fn members(groups: &[RestoredGroup], own: NodeId) -> BTreeSet<(String, String)> {
     let Some(control) = groups.iter().find(|group| group.group == CONTROL && !group.records.is_empty())
     else {
-        return Vec::new();
+        return BTreeSet::new();
     };
     let index = LogIndex(control.checkpoint.index);
     // A checkpoint that does not decode ends the start a little later.
-    let Ok(control) = Control::restore(index, control.records.clone()) else { return Vec::new() };
+    let Ok(control) = Control::restore(index, control.records.clone()) else { return BTreeSet::new() };
     let others =
         control.nodes().filter(|(record, status)| record.id != own && *status != NodeStatus::Removed);
     others.map(|(record, _)| (record.name.to_string(), record.peer.to_string())).collect()

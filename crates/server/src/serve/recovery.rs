@@ -265,11 +265,7 @@ impl Recovery<'_> {
     ) -> Result<Recovered, BootError> {
         let (Some(others), Some(links)) = (self.others, self.links) else { return Ok(recovered) };
         let mut places = witness::members(&recovered.groups, NodeId(folder.identity.node_id));
-        for place in others.places() {
-            if !places.iter().any(|(name, _)| *name == place.0) {
-                places.push(place);
-            }
-        }
+        places.extend(others.places());
         let own = Incarnation(folder.identity.incarnation);
         for (name, witness) in runtime.block_on(witness::ask_all(links, places)) {
             if let Some(older) = witness.older(own, &recovered.groups) {

@@ -337,6 +337,9 @@ impl Worker {
                 crate::process::exit::stop_now(crate::process::exit::ExitCode::Unavailable, &reason)
             }
             Action::Lost(reason) => {
+                let reason = format!(
+                    "{reason}; check the addresses in cluster.bootstrap and restart the node, which then rejoins"
+                );
                 crate::process::exit::stop_now(crate::process::exit::ExitCode::Disk, &reason)
             }
             Action::Note(note) => {

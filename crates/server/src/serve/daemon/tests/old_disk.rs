@@ -49,9 +49,9 @@ fn state(node: &Running) -> quorate_api::ClusterState {
 
 /// Runs three nodes, of which the last one comes back with an image that `image` takes after the first messages, and gives
 /// what it has set aside for it.
-fn comes_back_with_an_image(image: impl FnOnce(&mut Vec<Running>, &Config, &Path)) -> String {
+fn comes_back_with_an_image(image: impl FnOnce(&mut Vec<Running>, &mut [Config], &Path)) -> String {
     let folder = TestFolder::new();
-    let configs = three(&folder);
+    let mut configs = three(&folder);
     let mut nodes = start_all(&configs);
     // What a leader has written itself it shows nobody.
     lead_nothing(&nodes[2], "n3");
@@ -60,7 +60,7 @@ fn comes_back_with_an_image(image: impl FnOnce(&mut Vec<Running>, &Config, &Path
     drop(subscriber);
     publish(&nodes[1], 0, 20);
     let kept = folder.path().join("image");
-    image(&mut nodes, &configs[2], &kept);
+    image(&mut nodes, &mut configs, &kept);
     publish(&nodes[1], 20, 40);
     nodes.remove(2).stop();
     put_back(&kept, &configs[2].node.data_dir);
@@ -85,17 +85,32 @@ fn comes_back_with_an_image(image: impl FnOnce(&mut Vec<Running>, &Config, &Path
 
 #[test]
 fn image_of_the_same_run_is_noticed_by_what_was_acknowledged() {
-    let reason = comes_back_with_an_image(|_, config, kept| copy(&config.node.data_dir, kept));
+    let reason = comes_back_with_an_image(|_, configs, kept| copy(&configs[2].node.data_dir, kept));
     assert!(reason.contains("the disk is older") && reason.contains("acknowledged"), "{reason}");
 }
 
 #[test]
 fn image_of_an_earlier_run_is_noticed_by_its_incarnation() {
-    let reason = comes_back_with_an_image(|nodes, config, kept| {
+    let reason = comes_back_with_an_image(|nodes, configs, kept| {
         nodes.remove(2).stop();
-        copy(&config.node.data_dir, kept);
-        nodes.push(Running::start(config));
+        copy(&configs[2].node.data_dir, kept);
+        nodes.push(Running::start(&configs[2]));
         nodes.iter().for_each(Running::wait_until_ready);
     });
     assert!(reason.contains("the disk is older") && reason.contains("incarnation"), "{reason}");
+}
+
+#[test]
+fn image_from_before_a_move_is_noticed_at_the_configured_addresses() {
+    let reason = comes_back_with_an_image(|nodes, configs, kept| {
+        nodes.drain(..).for_each(Running::stop);
+        copy(&configs[2].node.data_dir, kept);
+        for (moved, address) in free_ports(2).into_iter().map(loopback).enumerate() {
+            let peer = configs[moved].peer.as_mut().unwrap();
+            (peer.bind, peer.advertise) = (address, address.to_string());
+            configs.iter_mut().for_each(|config| config.cluster.bootstrap[moved].peer = address.to_string());
+        }
+        *nodes = start_all(configs);
+    });
+    assert!(reason.contains("the disk is older"), "{reason}");
 }
