@@ -7,7 +7,7 @@
 //! See: docs/decisions/0002-consensus-engine.md.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::{Bytes, BytesMut};
 use quorate_state::command::LeaderCommand;
@@ -85,6 +85,8 @@ pub struct Group {
     catch_up: CatchUp,
     /// As leader: where the log ended at the last ticks, oldest first.
     lasts: VecDeque<(Duration, u64)>,
+    /// As leader: members whose probe was repeated since the last tick.
+    reprobed: BTreeSet<u64>,
     unpersisted: VecDeque<Unpersisted>,
     installing: bool,
     /// The term that is on disk.
@@ -188,6 +190,7 @@ impl Group {
             applied,
             catch_up: CatchUp::default(),
             lasts: VecDeque::new(),
+            reprobed: BTreeSet::new(),
             unpersisted: VecDeque::new(),
             installing: false,
             durable_term,
@@ -315,6 +318,7 @@ impl Group {
 
     /// One Raft tick.
     pub fn tick(&mut self, now: Duration) {
+        self.reprobed.clear();
         self.catch_up.look(self.committed().0, self.applied().0, now);
         if self.installing {
             return;
@@ -433,6 +437,17 @@ impl Group {
         }
     }
 
+    /// Whether Raft would answer this message by sending an unanswered probe again, with up to `ENTRY_BYTES_MAX` of entries. A member that
+    /// has just replayed its log answers seconds of heartbeats at once; a probe for each would stall the leader, so one per tick must do.
+    fn repeats_probe(&self, message: &Message) -> bool {
+        let raft = &self.raw.raft;
+        let is_probed =
+            |progress: &raft::Progress| progress.state == raft::ProgressState::Probe && progress.paused;
+        message.get_msg_type() == MessageType::MsgHeartbeatResponse
+            && message.term == raft.term
+            && raft.prs().get(message.from).is_some_and(is_probed)
+    }
+
     /// A Raft message from a peer. What Raft refuses is dropped: it is stale, or from a removed member.
     pub fn receive(&mut self, message: Message, now: Duration) {
         // Between a snapshot and its place in the log there is no log that entries could follow; one that was just received is not
@@ -449,6 +464,9 @@ impl Group {
             return;
         }
         if self.elects_who_lacks(&message) {
+            return;
+        }
+        if self.repeats_probe(&message) && !self.reprobed.insert(message.from) {
             return;
         }
         if let Some(stamp) = stamped_by_sender(&message) {

@@ -17,6 +17,7 @@ use crate::consensus::log::StoredEntry;
 use crate::edge::{ClientEvent, ClientRequest, ConnectRequest, PublishOutcome};
 use crate::lease_requests::LeaseRequests;
 
+mod catch_up;
 mod disk;
 mod duty;
 mod election;
