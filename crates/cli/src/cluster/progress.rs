@@ -1,7 +1,8 @@
 //! How far a rolling restart has come, kept in a file, so that a second run resumes where the first one stopped.
 //!
 //! Owns: the file. Does not: act. Invariants: written as a whole or not at all; a file of another cluster is refused; a node
-//! counts as restarted when its incarnation is another than when the restart began.
+//! counts as restarted only if its restart was requested and it runs as another process. A new incarnation alone does not prove that:
+//! a node also takes one after losing its lease.
 
 use std::path::{Path, PathBuf};
 
@@ -29,6 +30,9 @@ pub struct NodeProgress {
     pub name: String,
     /// Incarnation before its restart.
     pub incarnation: u64,
+    /// The start time of its process when the restart was requested; empty if the node does not tell it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub process: Option<String>,
     /// It is back in service.
     pub done: bool,
 }
@@ -56,6 +60,7 @@ impl Progress {
         let nodes = nodes.into_iter().map(|node| NodeProgress {
             name: node.name.clone(),
             incarnation: node.incarnation,
+            process: None,
             done: false,
         });
         Ok(Progress { cluster_id: state.cluster_id.clone(), nodes: nodes.collect() })
@@ -89,9 +94,21 @@ impl Progress {
         Ok(())
     }
 
-    /// Whether a node that now has this incarnation was restarted since the beginning.
-    pub fn was_restarted(&self, name: &str, incarnation: u64) -> bool {
-        self.nodes.iter().any(|node| node.name == name && incarnation != node.incarnation)
+    /// Notes the incarnation and process that a restart is about to end.
+    pub fn request(&mut self, name: &str, incarnation: u64, process: String) {
+        if let Some(node) = self.nodes.iter_mut().find(|node| node.name == name) {
+            (node.incarnation, node.process) = (incarnation, Some(process));
+        }
+    }
+
+    /// Whether a node that now has this incarnation and process was restarted as requested.
+    pub fn was_restarted(&self, name: &str, incarnation: u64, process: &str) -> bool {
+        let has_ended = |old: &String| old.is_empty() || old != process;
+        self.nodes.iter().any(|node| {
+            node.name == name
+                && incarnation != node.incarnation
+                && node.process.as_ref().is_some_and(has_ended)
+        })
     }
 }
 
@@ -136,6 +153,15 @@ mod tests {
     }
 
     #[test]
+    fn lost_lease_is_not_taken_for_a_restart() {
+        let mut progress = Progress::begin(&state(), &[]).unwrap();
+        assert!(!progress.was_restarted("n2", 6, "100.5"));
+        progress.request("n2", 6, "100.5".to_owned());
+        assert!(!progress.was_restarted("n2", 7, "100.5") && !progress.was_restarted("n2", 6, "130.1"));
+        assert!(progress.was_restarted("n2", 7, "130.1"));
+    }
+
+    #[test]
     fn file_is_read_back_and_one_of_another_cluster_refused() {
         let folder = std::env::temp_dir().join(format!("quorate-progress-{}", std::process::id()));
         std::fs::create_dir_all(&folder).unwrap();
@@ -144,7 +170,6 @@ mod tests {
         let progress = Progress::begin(&state(), &[]).unwrap();
         progress.write(&file).unwrap();
         assert_eq!(Progress::read(&file, &state()).unwrap(), Some(progress.clone()));
-        assert!(progress.was_restarted("n2", 6) && !progress.was_restarted("n2", 5));
         let other = ClusterState { cluster_id: "c2".to_owned(), ..state() };
         assert!(Progress::read(&file, &other).is_err());
         std::fs::write(&file, "{").unwrap();

@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use clap::Args;
-use quorate_api::NodeState;
 use quorate_api::duty::{DrainAnswer, DrainRequest, DrainState, TransferAnswer, TransferRequest};
 use serde::Serialize;
 use tokio::time::Instant;
@@ -153,9 +152,8 @@ impl Restart {
     /// All steps for one node. Those that an earlier run has done are not done again.
     async fn node(&mut self, name: &str) -> Outcome {
         let view = self.view().await?;
-        let known = view.node(name).ok_or_else(|| anyhow!("{name} is no longer in the cluster"))?;
-        let restarted = self.progress.was_restarted(name, known.incarnation);
-        let incarnation = known.incarnation;
+        view.node(name).ok_or_else(|| anyhow!("{name} is no longer in the cluster"))?;
+        let restarted = self.is_back(&view, name).await;
         let others = view.admins_without(name);
         let asked = others.first().cloned().ok_or_else(|| {
             Failure::from(anyhow!("{name} is the only node"))
@@ -163,7 +161,7 @@ impl Restart {
         })?;
         if !restarted {
             self.say(1, "every other node is serving");
-            self.gate("every other node is serving", |view| view.hindrances(name)).await?;
+            self.gate("every other node is serving", async |view| view.hindrances(name)).await?;
             self.refuse_if_blocked(&asked, name).await?;
             self.say(2, "moving leadership to other nodes");
             self.move_leadership(&asked, name).await?;
@@ -173,14 +171,14 @@ impl Restart {
             self.say(4, "until it is drained");
             wait_until_quiescent(&asked, name, self.args.grace).await?;
             // The others again: since the first look, time has passed.
-            self.gate("every other node is serving", |view| view.hindrances(name)).await?;
+            self.gate("every other node is serving", async |view| view.hindrances(name)).await?;
             self.say(5, "restart");
-            self.restart(name, incarnation).await?;
+            self.restart(name).await?;
         } else {
             eprintln!("  already restarted");
         }
         self.say(6, "until it has caught up");
-        self.gate("the node has caught up", |view| {
+        self.gate("the node has caught up", async |view| {
             let mut found = view.unready(name, "draining");
             match view.lag_of(name) {
                 Some(lag) if lag <= LAG_MAX => {}
@@ -192,7 +190,7 @@ impl Restart {
         .await?;
         self.say(7, "back in service");
         let _state: DrainState = http::ask(Method::Delete, &asked, &drain_path(name), None).await?;
-        self.gate("every node is serving", |view| {
+        self.gate("every node is serving", async |view| {
             let mut found = view.hindrances("");
             found.extend(view.unready(name, ""));
             found
@@ -226,27 +224,37 @@ impl Restart {
     }
 
     /// Has the node restarted, and waits until it is there with another incarnation.
-    async fn restart(&self, name: &str, incarnation: u64) -> Outcome {
+    async fn restart(&mut self, name: &str) -> Outcome {
         let view = self.view().await?;
         let admin = view.node(name).and_then(|node| node.admin.clone()).unwrap_or_default();
+        let unanswered = (view.node(name).map_or(0, |node| node.incarnation), String::new());
+        let (incarnation, process) = view.run_of(name).await.unwrap_or(unanswered);
+        self.progress.request(name, incarnation, process);
+        self.progress.write(&self.args.progress)?;
         match &self.args.exec {
             Some(command) => run_command(command, name, &admin, self.args.gate_timeout).await?,
             None => eprintln!("  restart {name} now"),
         }
-        self.gate("the node is back", |view| match view.node(name) {
-            Some(node) if node.state == NodeState::Live && node.incarnation != incarnation => Vec::new(),
-            _ => vec![format!("{name} has not come back")],
+        self.gate("the node is back", async |view| match self.is_back(view, name).await {
+            true => Vec::new(),
+            false => vec![format!("{name} has not come back")],
         })
         .await
     }
 
+    async fn is_back(&self, view: &View, name: &str) -> bool {
+        view.run_of(name)
+            .await
+            .is_some_and(|(incarnation, process)| self.progress.was_restarted(name, incarnation, &process))
+    }
+
     /// Waits until nothing stands in the way.
-    async fn gate(&self, what: &str, hindrances: impl Fn(&View) -> Vec<String>) -> Outcome {
+    async fn gate(&self, what: &str, hindrances: impl AsyncFn(&View) -> Vec<String>) -> Outcome {
         let deadline = Instant::now() + self.args.gate_timeout;
         let mut said = Instant::now();
         loop {
             let found = match self.view().await {
-                Ok(view) => hindrances(&view),
+                Ok(view) => hindrances(&view).await,
                 Err(failure) => vec![failure.error.map_or_else(String::new, |error| error.to_string())],
             };
             let Some(first) = found.first() else { return Ok(()) };

@@ -54,6 +54,20 @@ impl View {
         self.state.nodes.iter().rfind(|node| node.name == name)
     }
 
+    /// The incarnation of a live node and the start time of its process, which is empty on systems that do not report it.
+    pub async fn run_of(&self, name: &str) -> Option<(u64, String)> {
+        let node = self.node(name).filter(|node| node.state == NodeState::Live)?;
+        let metrics = http::get(node.admin.as_deref()?, "/metrics")
+            .await
+            .ok()
+            .filter(|response| response.status == 200)?;
+        let started = str::from_utf8(&metrics.body)
+            .ok()?
+            .lines()
+            .find_map(|line| line.strip_prefix("process_start_time_seconds "));
+        Some((node.incarnation, started.unwrap_or_default().to_owned()))
+    }
+
     /// Admin addresses of all nodes but this one.
     pub fn admins_without(&self, name: &str) -> Vec<String> {
         let others = self.state.nodes.iter().filter(|node| node.name != name);

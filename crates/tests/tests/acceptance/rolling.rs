@@ -247,6 +247,27 @@ fn rolling_restart_under_load() {
 }
 
 #[test]
+#[ignore = "restarts three nodes; see CONTRIBUTING.md"]
+fn node_that_lost_its_lease_is_restarted_nevertheless() {
+    let mut cluster = Cluster::start("rolling-lease", 3).unwrap();
+    let mut rolling = Rolling::start(&cluster, &[]);
+    rolling.next("restart n").unwrap();
+    rolling.seen -= 1;
+    for place in 1..3 {
+        cluster.signal(place, "STOP").unwrap();
+        let is_down = || {
+            (cluster.state(0, false).ok()?.nodes[place].state == quorate_api::NodeState::Down).then_some(())
+        };
+        wait_for("the stopped node is declared down", is_down).unwrap();
+        cluster.signal(place, "CONT").unwrap();
+        wait_for("it has a new incarnation", || is_down().is_none().then_some(())).unwrap();
+    }
+    obey(&mut cluster, &mut rolling, binary().unwrap());
+    let (succeeded, said) = rolling.end();
+    assert!(succeeded && said.matches("restart n").count() == 3, "{said}");
+}
+
+#[test]
 #[ignore = "minutes long; see CONTRIBUTING.md"]
 fn node_killed_in_the_middle_stops_a_rolling_restart_and_a_second_run_ends_it() {
     let mut cluster = Cluster::start("rolling-kill", 3).unwrap();
