@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use quorate_tests::Cluster;
+use quorate_tests::{Cluster, wait_for};
 
 fn reload(cluster: &Cluster) -> (bool, String) {
     let output = cluster.operate(0, &["reload"]).unwrap();
@@ -69,4 +69,27 @@ fn authority_of_the_nodes_is_replaced_while_they_run() {
     files(&new.join("ca.pem"), &tls.join("ca.pem"));
     all_take(&cluster);
     (0..3).for_each(|place| restart(&mut cluster, place));
+}
+
+#[test]
+fn certificate_that_is_renewed_during_a_start_is_noticed() {
+    let mut cluster = Cluster::start("peer-starting", 3).unwrap();
+    let tls = cluster.dir().join("tls");
+    let copy = |from: &str, to: &str| {
+        for kind in ["key", "pem"] {
+            std::fs::copy(tls.join(format!("{from}.{kind}")), tls.join(format!("{to}.{kind}"))).unwrap();
+        }
+    };
+    cluster.kill(2).unwrap();
+    // Without its data, the node cannot finish its start until it has a link.
+    cluster.wipe(2).unwrap();
+    copy("n3", "good");
+    copy("n2", "n3");
+    cluster.restart(2).unwrap();
+    wait_for("the node to read the wrong certificate", || {
+        cluster.log().ok()?.contains("until the certificate in [peer] is replaced").then_some(())
+    })
+    .unwrap();
+    copy("good", "n3");
+    cluster.wait_ready(2).unwrap();
 }

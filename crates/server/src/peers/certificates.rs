@@ -1,4 +1,4 @@
-//! The certificate of the links between nodes, while the node runs.
+//! The certificate of the links between nodes, from the first moment of a start.
 //!
 //! Owns: reading its files again when they have changed, and on `reload`. Does not: end links that stand; the next ones use what is new.
 //! Invariants: what other nodes would refuse is never put in force: key, authority, name and time are checked first.
@@ -43,9 +43,14 @@ enum News {
 }
 
 impl PeerCertificates {
-    /// For links that use what the files held a moment ago.
-    pub fn new(settings: PeerSettings, node_name: &str, links: Arc<Links>) -> PeerCertificates {
-        let seen = Mutex::new(Seen { stamps: stamps(&settings), failed: None });
+    /// For links whose certificate was read after `stamps` were taken.
+    pub fn new(
+        settings: PeerSettings,
+        node_name: &str,
+        links: Arc<Links>,
+        stamps: [Option<Stamp>; 3],
+    ) -> PeerCertificates {
+        let seen = Mutex::new(Seen { stamps, failed: None });
         PeerCertificates { settings, node_name: node_name.to_owned(), links, seen }
     }
 
@@ -89,7 +94,8 @@ impl PeerCertificates {
     }
 }
 
-fn stamps(settings: &PeerSettings) -> [Option<Stamp>; 3] {
+/// The present state of the files.
+pub fn stamps(settings: &PeerSettings) -> [Option<Stamp>; 3] {
     [&settings.ca_file, &settings.cert_file, &settings.key_file].map(|file| stamp(Path::new(file)))
 }
 

@@ -11,6 +11,7 @@ use quorate_state::{Incarnation, NodeId};
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 
 use crate::admin::guard::{Guard, Rules};
 use crate::admin::starting;
@@ -23,6 +24,7 @@ use crate::inbox::question::Question;
 use crate::net::hello::{Hello, LinkKind};
 use crate::net::peer::{Links, Local, PeerPlace};
 use crate::net::tls::PeerTls;
+use crate::peers::certificates::{self, PeerCertificates};
 use crate::peers::receiver::PeerReceiver;
 use crate::peers::repair::RepairPeers;
 use crate::process::memory_budget::MemoryBudget;
@@ -30,8 +32,9 @@ use crate::serve::error::StartError;
 use crate::serve::first_start::FirstStart;
 use crate::serve::recovery::Recovery;
 use crate::serve::sockets::{Addresses, Sockets, bind};
+use crate::status::diagnostics::Diagnostics;
 use crate::status::memory;
-use crate::status::metrics::Metrics;
+use crate::status::metrics::{Metrics, listeners};
 use crate::status::startup::StartupStatus;
 
 /// A node that knows its cluster and its identity, and does not run yet.
@@ -46,6 +49,9 @@ pub struct Booted {
     pub budget: MemoryBudget,
     pub network: Network,
     pub metrics: Arc<Metrics>,
+    pub diagnostics: Arc<Diagnostics>,
+    /// Watches the peer certificate until it is dropped.
+    pub renewal: JoinSet<()>,
     /// `None` on a single node.
     pub repair_peers: Option<Arc<RepairPeers>>,
     pub folder: DataFolder,
@@ -58,8 +64,8 @@ pub struct Network {
     pub receiver: Arc<PeerReceiver>,
     /// `None` on a single node.
     pub links: Option<Arc<Links>>,
-    /// When the certificate of the links expires, in seconds since 1970.
-    pub certificate_expiry_s: Option<u64>,
+    /// The files behind the links.
+    pub certificates: Option<Arc<PeerCertificates>>,
 }
 
 /// Brings a node to the point where it can run. Waits for other nodes where it must, unless `stop` becomes true.
@@ -86,7 +92,13 @@ pub fn boot(
     let budget_bytes = memory_limit(config);
     let budget = MemoryBudget::of(budget_bytes);
     folder.cache_bytes_max = budget.body_cache_bytes(config.storage.body_cache_bytes);
-    let network = Network::start(config, &folder, &settings, budget, sockets.peer.take(), runtime)?;
+    let (metrics, diagnostics): (Arc<Metrics>, Arc<Diagnostics>) = Default::default();
+    let network = Network::start(config, &folder, &settings, budget, sockets.peer.take(), &metrics, runtime)?;
+    // A start can take long, and may be waiting for the very links that a renewed certificate brings.
+    let mut renewal = JoinSet::new();
+    if let Some(files) = network.certificates.clone() {
+        renewal.spawn_on(certificates::watch(files, metrics.clone(), diagnostics.clone()), runtime);
+    }
     let links = network.links.as_ref();
     let (founding, mut peers) = match &folder.founding {
         Some(founding) => (founding.clone(), Vec::new()),
@@ -98,7 +110,6 @@ pub fn boot(
         }
     };
 
-    let metrics: Arc<Metrics> = Arc::default();
     let repair_peers = links.map(|links| RepairPeers::new(links, listed_peers(config), metrics.clone()));
     let repair_peers = repair_peers.transpose().map_err(StartError::Thread)?;
     let recovery = Recovery {
@@ -135,6 +146,8 @@ pub fn boot(
         budget,
         network,
         metrics,
+        diagnostics,
+        renewal,
         repair_peers,
         folder,
     };
@@ -149,6 +162,7 @@ impl Network {
         settings: &Settings,
         budget: MemoryBudget,
         listener: Option<TcpListener>,
+        metrics: &Metrics,
         runtime: &Handle,
     ) -> Result<Network, StartError> {
         let listed = listed_peers(config);
@@ -158,11 +172,16 @@ impl Network {
         let inbox: Arc<Inbox<Question>> =
             Arc::new(Inbox::new(budget.client_inbox_bytes(), budget.peer_inbox_bytes()));
         let receiver = Arc::new(PeerReceiver::new(inbox.clone()));
-        let mut certificate_expiry_s = None;
+        let mut certificates = None;
         let links = match (&config.peer, listener) {
             (Some(peer), Some(listener)) => {
+                let stamps = certificates::stamps(peer);
                 let tls = PeerTls::load(peer)?;
-                certificate_expiry_s = Some(tls.expires_at_s());
+                metrics
+                    .listeners
+                    .register(listeners::PEER, None)
+                    .certificate_expiry_s
+                    .set(tls.expires_at_s());
                 if let Err(error) = tls.check(&config.node.name) {
                     tracing::warn!(%error, "no link between nodes can be established until the certificate in [peer] is replaced");
                 }
@@ -175,11 +194,17 @@ impl Network {
                 );
                 let _entered = runtime.enter();
                 links.listen(listener);
+                certificates = Some(Arc::new(PeerCertificates::new(
+                    peer.clone(),
+                    &config.node.name,
+                    links.clone(),
+                    stamps,
+                )));
                 Some(links)
             }
             _ => None,
         };
-        Ok(Network { local, inbox, receiver, links, certificate_expiry_s })
+        Ok(Network { local, inbox, receiver, links, certificates })
     }
 
     /// Announces the node's final identity and links to these peers, or to the founders if there are none.

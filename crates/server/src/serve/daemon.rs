@@ -16,7 +16,7 @@ use quorate_node::node::{Node, RestoredGroup};
 use quorate_storage::LogReader;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
-use tokio::task::JoinHandle as Task;
+use tokio::task::{JoinHandle as Task, JoinSet};
 use tokio::time::timeout;
 
 use crate::admin::reload::{Outcome, Reloader};
@@ -32,7 +32,6 @@ use crate::disk::snapshots::{Install, SnapshotReceiver, SnapshotSource};
 use crate::inbox::heartbeat::Heartbeat;
 use crate::inquiry;
 use crate::limits::{CLIENT_CLOSE_TIMEOUT, DEPARTURE_LOOK_EVERY, EXPORT_STOP_TIMEOUT, STOP_TIMEOUT};
-use crate::peers::certificates::{self, PeerCertificates};
 use crate::peers::receiver::PeerContext;
 use crate::peers::repair::ServedLog;
 use crate::process::clock::Clock;
@@ -44,7 +43,7 @@ use crate::serve::threads::{Storage, Threads};
 use crate::serve::wiring::Wiring;
 use crate::serve::{config_check, recovery};
 use crate::status::events::NodeEvent;
-use crate::status::metrics::{Metrics, listeners};
+use crate::status::metrics::Metrics;
 use crate::status::opentelemetry::Telemetry;
 use crate::status::opentelemetry::exporter::Exporter;
 use crate::status::opentelemetry::otlp::Span;
@@ -72,6 +71,8 @@ pub struct Daemon {
     admin: Task<()>,
     /// What looks at the node, or does something for it, once in a while.
     watches: Vec<Task<()>>,
+    /// Watches the peer certificate.
+    renewal: JoinSet<()>,
     reserve: Arc<DiskReserve>,
     reloader: Arc<Reloader>,
     /// Sends spans, until it is told that no more come.
@@ -155,6 +156,7 @@ impl Daemon {
             listeners,
             admin,
             watches,
+            renewal: booted.renewal,
             reserve: booted.reserve,
             reloader,
             exporter,
@@ -216,6 +218,7 @@ impl Daemon {
         self.wiring.inbox.stop();
         self.threads.stop();
         self.watches.iter().for_each(Task::abort);
+        drop(self.renewal);
         self.admin.abort();
         if let Some((no_more, exporter)) = self.exporter {
             no_more.send_replace(true);
@@ -276,9 +279,6 @@ fn new_node(
 /// Records the findings of the boot in metrics and events.
 fn report_boot(booted: &Booted, wiring: &Wiring) -> Result<(), StartError> {
     let Booted { folder, metrics, .. } = booted;
-    if let Some(expiry_s) = booted.network.certificate_expiry_s {
-        metrics.listeners.register(listeners::PEER, None).certificate_expiry_s.set(expiry_s);
-    }
     metrics.damaged_folders.set(folder.damaged_kept()?.len() as u64);
     metrics.backup_last_s.set(backup::last::read(folder.disk.as_ref()));
     if let Some(damaged) = &folder.rejoined {
@@ -310,25 +310,19 @@ fn attach_peers(booted: &Booted, wiring: &Wiring, storage: &Storage, parts: Part
     context
 }
 
-/// Builds the reloader and starts the tasks that watch the configuration file and the peer certificate.
+/// Builds the reloader and starts the task that watches the configuration file.
 fn start_reloader(
     config: &Config,
     source: &Source,
     booted: &Booted,
     wiring: &Wiring,
     runtime: &Handle,
-) -> (Arc<Reloader>, Vec<Task<()>>) {
-    let Wiring { links, metrics, diagnostics, .. } = wiring;
-    let peer = config.peer.clone().zip(links.clone());
-    let peer =
-        peer.map(|(settings, links)| Arc::new(PeerCertificates::new(settings, &config.node.name, links)));
-    let mut tasks = Vec::new();
-    if let Some(file) = source.file.clone() {
-        tasks.push(runtime.spawn(config_check::watch(file.into(), metrics.clone(), diagnostics.clone())));
-    }
-    if let Some(files) = peer.clone() {
-        tasks.push(runtime.spawn(certificates::watch(files, metrics.clone(), diagnostics.clone())));
-    }
+) -> (Arc<Reloader>, Option<Task<()>>) {
+    let Wiring { metrics, diagnostics, .. } = wiring;
+    let task = source
+        .file
+        .clone()
+        .map(|file| runtime.spawn(config_check::watch(file.into(), metrics.clone(), diagnostics.clone())));
     let reloader = Reloader::new(
         source.file.clone(),
         config.clone(),
@@ -338,7 +332,7 @@ fn start_reloader(
         wiring.reload_targets(),
         booted.budget,
     );
-    (Arc::new(reloader.renewing(peer)), tasks)
+    (Arc::new(reloader.renewing(booted.network.certificates.clone())), task)
 }
 
 /// Starts the periodic tasks, and the one that answers inquiries.

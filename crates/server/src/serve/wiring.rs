@@ -97,7 +97,7 @@ impl Wiring {
             drain: Arc::new(Drain::new(clock, booted.metrics.clone())),
             client_settings: Arc::new(ClientSettings::new(client_config, limits)),
             resources: Arc::new(resources),
-            diagnostics: Arc::default(),
+            diagnostics: booted.diagnostics.clone(),
             admission: Arc::default(),
             backup_views: Arc::default(),
             joins: Arc::default(),
