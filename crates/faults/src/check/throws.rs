@@ -23,7 +23,8 @@ struct Throws {
     present: BTreeMap<Client, Vec<(Moment, bool)>>,
     /// Nodes of their connections.
     nodes: BTreeMap<Client, Vec<(Moment, usize)>>,
-    dropped: Vec<(Moment, u64)>,
+    /// The counts of drops, with `None` for each fault between them.
+    dropped: Vec<Option<(Moment, u64)>>,
 }
 
 /// Second copies, messages of nobody, and losses that no node has counted.
@@ -34,7 +35,7 @@ pub fn find(events: &[Event], _index: &Index) -> Vec<String> {
         throws.take(event, &mut lines);
     }
     for pair in throws.dropped.windows(2) {
-        if let [begin, end] = pair {
+        if let [Some(begin), Some(end)] = pair {
             lines.extend(throws.missed(*begin, *end));
         }
     }
@@ -63,7 +64,8 @@ impl Throws {
                 self.nodes.entry(client).or_default().push((event.at, node));
             }
             What::Lost { .. } => present(false),
-            What::Dropped { total } => self.dropped.push((event.at, total)),
+            What::Dropped { total } => self.dropped.push(Some((event.at, total))),
+            What::FaultInvoke { .. } => self.dropped.push(None),
             _ => {}
         }
     }
@@ -167,6 +169,15 @@ mod tests {
             let mut whats = history(&[5, 9], 0);
             whats.insert(1000, (client, What::Lost { reason: "test".into() }));
             assert_eq!(found(find, whats), Vec::<String>::new());
+        }
+    }
+
+    #[test]
+    fn only_calm_times_are_judged() {
+        for (fault_at, findings) in [(0, 1), (5, 0)] {
+            let mut whats = history(&[5, 9], 0);
+            whats.insert(fault_at, (HARNESS, What::FaultInvoke { name: "loss-30".into() }));
+            assert_eq!(found(find, whats).len(), findings);
         }
     }
 
