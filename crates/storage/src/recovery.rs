@@ -281,8 +281,12 @@ pub fn open(disk: Arc<dyn Disk>, options: LogOptions) -> Result<(Log, Recovery),
         Recovery { groups: recovered, epoch: 0, created, torn_tail, records, bytes, lost, damaged_records };
     settle_tail(&last, &unsynced).map_err(failed("settle", &segment_name(last.number)))?;
     // After the tail, which is written again as it was read.
-    for mend in &mends {
-        mend.carry_out().map_err(failed("mend", &mend.path))?;
+    for (number, mend) in mends.iter().enumerate() {
+        mend.write().map_err(failed("mend", &mend.path))?;
+        // One sync for a file: after a crash before it, the copy yields the same mends again.
+        if mends.get(number + 1).is_none_or(|next| next.path != mend.path) {
+            mend.file.sync_data().map_err(failed("sync", &mend.path))?;
+        }
     }
     copies.keep_segments(&numbers);
     let mut copy = CopyWriter::resume(&copies, &last.header, last.file.as_ref(), last.end);
@@ -628,12 +632,11 @@ impl Replay {
 }
 
 impl Mend {
-    fn carry_out(&self) -> io::Result<()> {
+    fn write(&self) -> io::Result<()> {
         match &self.missing {
-            Missing::Bytes { offset, bytes } => self.file.write_at(*offset, bytes)?,
-            Missing::End { from, to } => write_zeros(self.file.as_ref(), *from, *to)?,
+            Missing::Bytes { offset, bytes } => self.file.write_at(*offset, bytes),
+            Missing::End { from, to } => write_zeros(self.file.as_ref(), *from, *to),
         }
-        self.file.sync_data()
     }
 }
 

@@ -76,6 +76,10 @@ impl Pieces<'_> {
             self.piece = Vec::new();
             self.piece = read_up_to(self.file, at as u64, wanted)?;
             self.start = at;
+            if self.piece.len() < wanted {
+                // The file was cut short: do not allocate a piece for every record that lay beyond its end.
+                self.length = at + self.piece.len();
+            }
         }
         Ok(self.piece.get(at - self.start..end - self.start))
     }
@@ -163,10 +167,6 @@ impl<'a> Scan<'a> {
         }
         let mut at = self.offset + RECORD_ALIGNMENT;
         while at + RECORD_HEADER_BYTES <= self.pieces.length {
-            // Where the file was cut off: to ask for each place behind it would take minutes.
-            if self.pieces.get(at, RECORD_HEADER_BYTES)?.is_none() {
-                break;
-            }
             if let Some(header) = self.later_record(at)? {
                 if header.stamp.synced > self.next.sequence {
                     return Ok(Tail::Corrupt { witness: at as u64 });

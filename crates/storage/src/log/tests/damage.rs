@@ -475,3 +475,17 @@ impl World {
         self.synced(found);
     }
 }
+
+/// A segment holds tens of thousands of hard states; a sync for each would keep the node from starting for minutes.
+#[test]
+fn records_that_are_written_again_at_the_start_share_one_sync() {
+    let (disk, before) = lived_in();
+    let path = segment_path(1);
+    disk.replace(&path, Vec::new());
+    let faulty = FaultyDisk::new(Arc::new(disk), 1);
+    let kind = FaultKind::InputOutput;
+    faulty.arm(Fault { operation: Operation::Sync, path_contains: path, after: 1, times: 1, kind });
+    let (_, recovery) = Log::open(Arc::new(faulty), options()).expect("a second sync fails");
+    assert_eq!(recovery.groups, before.groups);
+    assert!(recovery.damaged_records > 10);
+}
