@@ -1,10 +1,14 @@
 //! Founding a new cluster from a backup, or from the last surviving data folder.
 
+use std::path::Path;
+use std::process;
+
+use quorate_tests::fault::lacking;
 use quorate_tests::{Cluster, wait_for};
 
-use crate::Scenario;
 use crate::command::Command;
-use crate::operator::{Operator, assert_message_survived, store_message};
+use crate::operator::{Operator, Running, assert_message_survived, store_message};
+use crate::{Scenario, sources};
 
 pub const BACKUP: Scenario =
     Scenario { test: "backup_restores_a_lost_node", commands: &["backup", "restore"] };
@@ -32,6 +36,24 @@ fn backup_restores_a_lost_node() {
     let mut operator = Operator::new(&BACKUP, &cluster);
     store_message(&cluster);
     operator.run("backup plant.backup");
+    cluster.kill_all().unwrap();
+    restore(&mut operator, &mut cluster);
+}
+
+#[test]
+fn backup_that_curl_downloaded_restores_a_lost_node() {
+    if lacking("backup over HTTP", &["curl"]) {
+        return;
+    }
+    let mut cluster = Cluster::start("advice-download", 1).unwrap();
+    let mut operator = Operator::new(&Scenario { commands: &["restore"], ..BACKUP }, &cluster);
+    store_message(&cluster);
+    let page = sources::read(Path::new("docs/operations/backup.md"));
+    let line = page.lines().find(|line| line.starts_with("curl ")).unwrap();
+    let (before, after) = line.split_once("127.0.0.1:9883").unwrap();
+    let line = format!("{before}{}{after}", cluster.node(0).admin);
+    let mut shell = process::Command::new("sh");
+    Running::start(shell.args(["-c", &line]).env("no_proxy", "*"), cluster.dir()).succeed();
     cluster.kill_all().unwrap();
     restore(&mut operator, &mut cluster);
 }
