@@ -8,6 +8,7 @@
 
 pub mod audit;
 mod binary;
+pub mod certificate;
 pub mod client;
 mod cluster;
 pub mod event_loop;

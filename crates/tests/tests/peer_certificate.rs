@@ -2,7 +2,9 @@
 #![allow(clippy::unwrap_used)]
 
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
 
+use quorate_tests::certificate::sign_until;
 use quorate_tests::{Cluster, wait_for};
 
 fn reload(cluster: &Cluster) -> (bool, String) {
@@ -92,4 +94,21 @@ fn certificate_that_is_renewed_during_a_start_is_noticed() {
     .unwrap();
     copy("good", "n3");
     cluster.wait_ready(2).unwrap();
+}
+
+#[test]
+fn node_that_starts_with_an_expired_certificate_says_so_until_it_is_renewed() {
+    let mut cluster = Cluster::start("peer-expired", 3).unwrap();
+    let tls = cluster.dir().join("tls");
+    cluster.kill(1).unwrap();
+    sign_until(&tls, "n2", SystemTime::now() - Duration::from_secs(60)).unwrap();
+    cluster.restart(1).unwrap();
+    let blames_certificate = || {
+        let output = cluster.operate(1, &["explain", "node"]).unwrap();
+        String::from_utf8(output.stdout).unwrap().contains("certificate for links between nodes has expired")
+    };
+    wait_for("the node to name its certificate", || blames_certificate().then_some(())).unwrap();
+    sign_until(&tls, "n2", SystemTime::now() + Duration::from_secs(3_600)).unwrap();
+    cluster.wait_ready(1).unwrap();
+    assert!(!blames_certificate());
 }

@@ -5,9 +5,9 @@
 
 use std::time::{Duration, SystemTime};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
+use quorate_tests::certificate::sign_until;
 use quorate_tests::{http, let_pass, wait_for};
-use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, Issuer, KeyPair, SanType, date_time_ymd};
 
 use super::{Injected, Nemesis};
 use crate::cluster::Cluster;
@@ -23,26 +23,6 @@ const EXPIRY: &str = "quorate_certificate_expiry_timestamp_seconds";
 #[derive(Default)]
 pub struct Expired {
     victim: usize,
-}
-
-/// Writes a certificate that will expire soon in place of the node's own.
-fn sign(cluster: &Cluster, place: usize) -> Result<()> {
-    let tls = cluster.folder().join("tls");
-    let read = |file: &str| std::fs::read_to_string(tls.join(file)).with_context(|| format!("read {file}"));
-    let issuer = Issuer::from_ca_cert_pem(&read("ca.pem")?, KeyPair::from_pem(&read("ca.key")?)?)?;
-    let name = cluster.node(place)?.name.clone();
-    let mut params = CertificateParams::new(Vec::new())?;
-    params.subject_alt_names = vec![SanType::DnsName(name.as_str().try_into()?)];
-    params.extended_key_usages =
-        vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-    let now = date_time_ymd(1970, 1, 1) + SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?;
-    params.not_before = now - Duration::from_secs(60);
-    params.not_after = now + VALID;
-    let key = KeyPair::generate()?;
-    let certificate = params.signed_by(&key, &issuer)?;
-    std::fs::write(tls.join(format!("{name}.key")), key.serialize_pem())?;
-    std::fs::write(tls.join(format!("{name}.pem")), certificate.pem())?;
-    Ok(())
 }
 
 impl Nemesis for Expired {
@@ -65,7 +45,11 @@ impl Nemesis for Expired {
     fn inject(&mut self, cluster: &mut Cluster, random: &mut Random) -> Result<Injected> {
         self.victim = random.below(cluster.nodes.len());
         let before = cluster.metric(self.victim, EXPIRY)?;
-        sign(cluster, self.victim)?;
+        sign_until(
+            &cluster.folder().join("tls"),
+            &cluster.node(self.victim)?.name,
+            SystemTime::now() + VALID,
+        )?;
         wait_for("the node to take its new certificate", || {
             cluster.metric(self.victim, EXPIRY).ok().filter(|expiry| *expiry < before).map(|_| ())
         })?;
