@@ -66,6 +66,7 @@ pub fn ci(root: &Path) -> Result<()> {
         let environment = [("QUORATE_BIN", binary.as_path())];
         cargo(root, &["test", "--locked", "--workspace", "--no-fail-fast"], &environment)
     })?;
+    timed(&mut report, "packages", || packages(root))?;
     timed(&mut report, "alert rules", || telemetry::test_rules(root))?;
     timed(&mut report, "interop", || interop::run_cheap(root))?;
     timed(&mut report, "faults", || faults_slice(root))?;
@@ -79,6 +80,19 @@ pub fn ci(root: &Path) -> Result<()> {
         println!("   {name:<12} {}", shown(elapsed));
     }
     Ok(())
+}
+
+/// Builds, unpacks and runs the packages that the README tells users to install.
+fn packages(root: &Path) -> Result<()> {
+    if !cfg!(target_os = "linux") {
+        println!("== packages: skipped, they need Linux");
+        return Ok(());
+    }
+    let binary = target_folder(root)?.join("debug").join("quorate");
+    // Compressing a debug build would take most of the step's time.
+    let environment = [("QUORATE_BIN", binary.as_path()), ("DPKG_DEB_COMPRESSOR_LEVEL", Path::new("0"))];
+    let xtask = ["run", "--locked", "--quiet", "--package", "quorate-xtask", "--"];
+    cargo(root, &[&xtask[..], &["deploy-check", "debian-package", "tarball"]].concat(), &environment)
 }
 
 /// Some minutes of faults, as far as this machine can inject them.

@@ -1,6 +1,7 @@
 //! Runs the commands of the manual, the alerts and the program's hints, each in the state that it is meant for.
 //!
-//! Owns: which test is responsible for which command. Does not: run other programs' commands, except the README's tour, load balancers and curl.
+//! Owns: which test is responsible for which command.
+//! Does not: run the commands of service managers, container engines or Cargo; `cargo xtask deploy-check` covers the packages.
 //! Invariants: every command belongs to a scenario, whose test is not ignored and fails unless it has run that command.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 

@@ -1,5 +1,9 @@
 //! Certificates, configurations, and starting nodes.
 
+use std::path::Path;
+use std::process;
+
+use quorate_tests::fault::lacking;
 use quorate_tests::raw::{Connect, Raw};
 use quorate_tests::{Cluster, Serve};
 
@@ -81,6 +85,24 @@ fn nodes_are_prepared_checked_and_started() {
         let command = command.with("--mqtt-port", port).with("--admin-port", port + 4);
         assert_accepts_clients(operator.start(command.with("--dir", format!("dev-{number}"))), port);
     }
+}
+
+#[test]
+fn token_file_made_by_the_manual_guards_the_admin_listener() {
+    if lacking("making an admin token", &["openssl"]) {
+        return;
+    }
+    let mut serve = Serve::new("advice-token").unwrap();
+    let page = sources::read(Path::new("docs/operations/observe.md"));
+    let (_, script) = sources::blocks(&page).find(|(_, text)| text.contains("openssl rand")).unwrap();
+    let script = script.replace("/etc/quorate/", "").replace("chgrp quorate", "chgrp $(id -g)");
+    Running::start(process::Command::new("sh").args(["-ec", &script]), serve.dir()).succeed();
+    let listener = format!("[[listener]]\nbind = \"127.0.0.1:{}\"\n", serve.port);
+    serve.start(&format!("token_file = \"admin-token\"\n{listener}")).unwrap();
+    let status =
+        |flags| serve.run(&format!("status --admin http://{} {flags}", serve.admin())).unwrap().status;
+    assert!(!status("").success());
+    assert!(status("--token-file admin-token").success());
 }
 
 #[test]
