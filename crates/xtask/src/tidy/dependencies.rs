@@ -11,10 +11,11 @@ use serde_json::Value;
 use super::finding::Finding;
 
 /// Each package of the workspace with the packages of the workspace it may use, in any kind of dependency.
-const EDGES_ALLOWED: [(&str, &[&str]); 14] = [
+const EDGES_ALLOWED: [(&str, &[&str]); 15] = [
     ("quorate-codec", &[]),
     ("quorate-connection", &["quorate-codec"]),
     ("quorate-state", &["quorate-codec"]),
+    ("quorate-access", &["quorate-codec"]),
     ("quorate-node", &["quorate-codec", "quorate-connection", "quorate-state"]),
     ("quorate-storage", &[]),
     ("quorate-api", &[]),
@@ -39,7 +40,7 @@ const EDGES_ALLOWED: [(&str, &[&str]); 14] = [
 ];
 
 /// Crates whose sources hold no input, output, clock or randomness.
-pub const PURE: [&str; 4] = ["codec", "connection", "state", "node"];
+pub const PURE: [&str; 5] = ["codec", "connection", "state", "access", "node"];
 
 /// External crates that bring input, output, clocks, threads or randomness.
 const BANNED_IN_PURE: [&str; 16] = [
@@ -62,7 +63,8 @@ const BANNED_IN_PURE: [&str; 16] = [
 ];
 
 /// Packages whose errors are matched on by their callers: typed errors only.
-const TYPED_ERRORS: [&str; 9] = [
+const TYPED_ERRORS: [&str; 10] = [
+    "quorate-access",
     "quorate-codec",
     "quorate-connection",
     "quorate-state",

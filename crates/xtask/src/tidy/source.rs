@@ -102,7 +102,7 @@ pub fn read(files: &[TextFile]) -> Vec<Source> {
 
 fn is_test_file(path: &str, test_modules: &BTreeSet<String>) -> bool {
     let in_test_folder = path.starts_with("crates/tests/")
-        || ["/tests/", "/benches/"]
+        || ["/tests/", "/benches/", "/examples/"]
             .iter()
             .any(|part| path.split_once("/src/").map_or(path, |(a, _)| a).contains(part));
     in_test_folder

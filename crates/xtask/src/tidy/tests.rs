@@ -140,6 +140,7 @@ fn test_module_in_its_own_file_is_not_production_code() {
         file("crates/state/src/session/tests.rs", child),
         file("crates/state/src/session/inner.rs", child),
         file("crates/state/tests/round_trip.rs", child),
+        file("crates/state/examples/costs.rs", child),
     ];
     let findings = source_rules::check(&source::read(&files));
     let paths: Vec<_> = findings.iter().map(|finding| finding.path.as_str()).collect();

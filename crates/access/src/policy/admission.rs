@@ -1,0 +1,131 @@
+//! Admission: from a proven identity to the rights of a connection.
+//!
+//! Owns: which roles an identity holds, and every reason to refuse it.
+//! Invariants: the same call serves a new connection and a live one after a change, so the two cannot disagree. A disabled
+//! or banned name is refused however it is proved. A token never gets the roles of the user with its subject's name.
+//! Spec: MQTT 5, 3.1.4 and 3.2.2.2.
+
+use std::sync::Arc;
+
+use quorate_codec::ReasonCode;
+use thiserror::Error;
+
+use super::{Audience, Policy};
+use crate::ban::BanTarget;
+use crate::identity::{Applicant, Identity};
+use crate::name::Name;
+use crate::rights::Rights;
+use crate::role::IndexedRole;
+use crate::wall_time::WallTime;
+
+/// Why a client may not connect, or may not stay connected. The text is for operators; the client learns only the reason code.
+#[derive(Clone, PartialEq, Eq, Debug, Error)]
+pub enum Refusal {
+    /// The user was removed, or the credential was removed or has ended.
+    #[error("the credential has ended or was removed")]
+    Credential,
+    /// The user is disabled.
+    #[error("the user is disabled")]
+    Disabled,
+    /// The token has ended.
+    #[error("the token has expired")]
+    Expired,
+    /// A ban applies.
+    #[error("{0} is banned")]
+    Banned(BanTarget),
+    /// The user name would reach beyond its level in a rule of this role.
+    #[error("role {0} uses %u, so the user name may not contain +, # or /, or begin with $")]
+    UserName(Name),
+    /// The client identifier would reach beyond its level in a rule of this role.
+    #[error(
+        "role {0} uses %c, so the client identifier may not be empty, contain +, # or /, or begin with $"
+    )]
+    ClientId(Name),
+    /// This role does not let the user use the client identifier.
+    #[error("the client identifier does not match the client_id of role {0}")]
+    Binding(Name),
+}
+
+impl Refusal {
+    /// The reason code in CONNACK. A disabled user gets that of a wrong password, which does not reveal that the user exists.
+    #[must_use]
+    pub fn reason_code(&self) -> ReasonCode {
+        match self {
+            Refusal::Credential | Refusal::Disabled => ReasonCode::BAD_USER_NAME_OR_PASSWORD,
+            Refusal::Expired | Refusal::UserName(_) => ReasonCode::NOT_AUTHORIZED,
+            Refusal::Banned(_) => ReasonCode::BANNED,
+            Refusal::ClientId(_) | Refusal::Binding(_) => ReasonCode::CLIENT_IDENTIFIER_NOT_VALID,
+        }
+    }
+}
+
+impl Policy {
+    /// The rights of a connection.
+    ///
+    /// # Errors
+    /// The reason to refuse or close it.
+    pub fn admit(&self, applicant: &Applicant<'_>, now: WallTime) -> Result<Rights, Refusal> {
+        let Applicant { identity, client_id, .. } = *applicant;
+        let until = self.valid_until(identity, now)?;
+        if let Some(target) = self.bans.find(applicant, now) {
+            return Err(Refusal::Banned(target));
+        }
+        let user = identity.principal().map(Name::as_str);
+        let roles = self.roles_of(identity);
+        for role in &roles {
+            if role.uses_user && !user.is_none_or(is_plain_level) {
+                return Err(Refusal::UserName(role.name.clone()));
+            }
+            if role.uses_client && !is_plain_level(client_id) {
+                return Err(Refusal::ClientId(role.name.clone()));
+            }
+            if role.client_id.as_ref().is_some_and(|binding| !binding.admits(user, client_id)) {
+                return Err(Refusal::Binding(role.name.clone()));
+            }
+        }
+        let client_id = roles.iter().any(|role| role.uses_client).then(|| client_id.into());
+        Ok(Rights { user: identity.principal().cloned(), client_id, roles, until })
+    }
+
+    fn valid_until(&self, identity: &Identity, now: WallTime) -> Result<WallTime, Refusal> {
+        let user = identity.principal().and_then(|name| self.users.get(name));
+        if user.is_some_and(|user| user.disabled) {
+            return Err(Refusal::Disabled);
+        }
+        match identity {
+            Identity::Anonymous | Identity::Certificate { .. } => Ok(WallTime::NEVER),
+            Identity::Token { until, .. } => (now < *until).then_some(*until).ok_or(Refusal::Expired),
+            Identity::Password { credential, .. } => {
+                let credentials = user.into_iter().flat_map(|user| &user.credentials);
+                let same = credentials.filter(|known| known.verifier.fingerprint() == *credential);
+                same.map(|known| known.until).max().filter(|until| now < *until).ok_or(Refusal::Credential)
+            }
+        }
+    }
+
+    fn roles_of(&self, identity: &Identity) -> Box<[Arc<IndexedRole>]> {
+        let own = |name| self.users.get::<Name>(name).into_iter().flat_map(|user| &user.roles);
+        let mut names: Vec<&Name> = self.granted(&Audience::Everyone).iter().collect();
+        match identity {
+            Identity::Anonymous => names.extend(self.granted(&Audience::Anonymous)),
+            Identity::Password { user, .. } => names.extend(own(user)),
+            Identity::Certificate { name } => {
+                names.extend(own(name).chain(self.granted(&Audience::Certificate)))
+            }
+            Identity::Token { issuer, roles: claimed, .. } => {
+                let granted = self.granted(&Audience::Issuer(issuer.clone())).iter();
+                names.extend(
+                    granted.filter(|role| claimed.as_ref().is_none_or(|claimed| claimed.contains(role))),
+                );
+            }
+        }
+        names.sort_unstable();
+        names.dedup();
+        names.into_iter().filter_map(|name| self.roles.get(name).cloned()).collect()
+    }
+}
+
+/// Whether a name can stand for one ordinary level. With a leading `$`, a client called `$SYS` would own `%c/#`.
+pub(crate) fn is_plain_level(name: &str) -> bool {
+    !name.is_empty() && !name.starts_with('$') && !name.contains(['+', '#', '/'])
+}
