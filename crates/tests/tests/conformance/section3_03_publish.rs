@@ -287,12 +287,18 @@ fn every_alias(cx: &Cx) -> Result<()> {
     subscriber.subscribe(&cx.topic("#"), 1)?;
     let (mut publisher, connack) = cx.connect_with(&cx.hello("pub"))?;
     let max = connack.properties.number(p::TOPIC_ALIAS_MAX).unwrap_or(0) as u16;
+    let aliases: Vec<(u16, String)> = (1..=max).map(|alias| (alias, cx.topic(&alias.to_string()))).collect();
     for round in 0..2 {
-        for alias in 1..=max {
-            let topic = cx.topic(&alias.to_string());
-            let name = if round == 0 { topic.as_str() } else { "" };
-            publisher.publish(&Publish::new(name, "x").qos(1, alias).property(p::alias(alias)))?;
-            subscriber.take_this(&topic, "x")?;
+        // On a busy machine, one round trip for each alias would not fit into the deadline.
+        for window in aliases.chunks(16) {
+            for (alias, topic) in window {
+                let name = if round == 0 { topic.as_str() } else { "" };
+                publisher.send_publish(&Publish::new(name, "x").qos(1, *alias).property(p::alias(*alias)))?;
+            }
+            for (alias, topic) in window {
+                ensure!(publisher.expect_ack(PUBACK, *alias)? < 0x80, "alias {alias} was refused");
+                subscriber.take_this(topic, "x")?;
+            }
         }
     }
     Ok(())
