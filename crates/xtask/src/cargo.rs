@@ -19,6 +19,11 @@ pub fn cargo(root: &Path, arguments: &[&str], environment: &[(&str, &Path)]) -> 
     Ok(())
 }
 
+/// Builds every program and test. A smaller selection would choose other features, and compile the server once more.
+pub fn build_workspace(root: &Path) -> Result<()> {
+    cargo(root, &["build", "--locked", "--workspace", "--bins", "--tests"], &[])
+}
+
 /// Cargo as the caller runs it, in the root of the repository.
 pub fn cargo_command(root: &Path) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
-use crate::cargo::{cargo, cargo_command, target_folder};
+use crate::cargo::{build_workspace, cargo, cargo_command, target_folder};
 use crate::{faults, interface, interop, telemetry, tidy};
 
 /// Number of seeds that `ci` simulates, from seed 1. A count, unlike a duration, gives the same run on every machine.
@@ -55,10 +55,7 @@ pub fn ci(root: &Path) -> Result<()> {
         let arguments = ["clippy", "--locked", "--workspace", "--all-targets", "--", "--deny", "warnings"];
         cargo(root, &arguments, &[])
     })?;
-    // With the tests, so that the next step builds nothing twice under other features.
-    timed(&mut report, "build", || {
-        cargo(root, &["build", "--locked", "--workspace", "--bins", "--tests"], &[])
-    })?;
+    timed(&mut report, "build", || build_workspace(root))?;
     timed(&mut report, "interface", || interface::verify(root))?;
     // The conformance table is one of them: it also holds that docs/conformance.md is up to date.
     timed(&mut report, "tests", || {

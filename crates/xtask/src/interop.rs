@@ -14,7 +14,7 @@ use std::process::Command;
 use anyhow::{Context, Result, bail};
 use serde_json::json;
 
-use crate::cargo::{cargo, target_folder};
+use crate::cargo::{build_workspace, target_folder};
 use crate::programs::{holds, need, note, succeed};
 
 /// Packages of the virtual environment for the clients in Python.
@@ -78,7 +78,7 @@ pub fn run(root: &Path, names: &[String]) -> Result<()> {
         let known: Vec<&str> = CLIENTS.iter().map(|client| client.name).collect();
         bail!("no client is called {unknown:?}; there are {}", known.join(", "));
     }
-    build(root)?;
+    build_workspace(root)?;
     let place = Place::find(root)?;
     let chosen = |client: &&Client| names.is_empty() || names.iter().any(|name| name == client.name);
     let mut prepared = Vec::new();
@@ -94,8 +94,7 @@ pub fn run(root: &Path, names: &[String]) -> Result<()> {
     start(&place, &prepared)
 }
 
-/// What `ci` runs: mosquitto's clients, which need no registry. Everything is built
-/// already: building these packages alone would choose other features and compile them once more.
+/// What `ci` runs: mosquitto's clients, which need no registry. Everything is built already.
 pub fn run_cheap(root: &Path) -> Result<()> {
     let place = Place::find(root)?;
     match mosquitto(&place) {
@@ -105,11 +104,6 @@ pub fn run_cheap(root: &Path) -> Result<()> {
             Ok(())
         }
     }
-}
-
-fn build(root: &Path) -> Result<()> {
-    let packages = ["--package", "quorate", "--package", "quorate-tests"];
-    cargo(root, &[&["build", "--locked", "--bins"], packages.as_slice()].concat(), &[])
 }
 
 fn start(place: &Place, clients: &[serde_json::Value]) -> Result<()> {
