@@ -179,6 +179,7 @@ Architecture: {architecture}
 Maintainer: {MAINTAINER}
 Installed-Size: {size}
 Depends: libc6 (>= 2.{glibc}), libgcc-s1, passwd
+Recommends: ca-certificates
 Suggests: haproxy
 Section: net
 Priority: optional
