@@ -12,7 +12,7 @@ use utoipa::ToSchema;
 use crate::error::ErrorDetail;
 
 /// Every kind of definition.
-pub const KINDS: [&str; 8] = ["policy", "user", "role", "grant", "topic", "ban", "issuer", "token"];
+pub const KINDS: [&str; 9] = ["policy", "user", "role", "grant", "topic", "ban", "issuer", "token", "flow"];
 
 /// The name of the only definition of the kind `policy`.
 pub const SETTINGS: &str = "settings";

@@ -13,6 +13,7 @@ pub mod duty;
 pub mod error;
 pub mod event;
 pub mod figures;
+pub mod flows;
 pub mod limits;
 pub mod listeners;
 pub mod membership;

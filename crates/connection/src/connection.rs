@@ -106,6 +106,8 @@ pub struct Accept {
     pub session_expiry_s: Option<u32>,
     /// Client identifier, when the client sent none.
     pub assigned_client_id: Option<Text>,
+    /// User properties.
+    pub user_properties: Vec<(Text, Text)>,
 }
 
 /// Whether the caller reads what the client sends.
@@ -522,6 +524,12 @@ impl Connection {
         if before == Reading::Blocked {
             self.timers.stop(Timer::Output);
         }
+    }
+
+    /// A client that takes none of its output is closed as soon as a silent one would be.
+    pub fn hold_output_to_keep_alive(&mut self) {
+        let deadline = &mut self.config.output_deadline;
+        *deadline = self.keep_alive.silence_max.map_or(*deadline, |silence| silence.min(*deadline));
     }
 
     /// The client's side of the socket is closed.

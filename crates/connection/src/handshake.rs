@@ -49,6 +49,7 @@ pub(crate) fn connack(
         assigned_client_id: accept.assigned_client_id,
         topic_alias_max: Some(config.topic_alias_max).filter(|max| *max != 0),
         server_keep_alive_s: keep_alive.server_s,
+        user_properties: accept.user_properties,
         ..ConnAckProperties::default()
     };
     ConnAck { session_present: accept.session_present, reason: ReasonCode::SUCCESS, properties }

@@ -1,96 +1,9 @@
 //! The definition of a flow: what the document `[flow.NAME]` may say, and what that means.
 //!
-//! Owns: reading the document, which arrives as JSON of the same shape as the TOML below. Does not: look up secrets, see the table,
-//! or use a clock or any input and output.
+//! Owns: reading the document, which arrives as JSON of the same shape as the TOML. Does not: look up secrets, see the table, or use
+//! a clock or any input and output.
 //! Invariants: every problem is reported at once, with its path. No problem quotes a value. Limits: see [`limits`].
-//!
-//! ```toml
-//! [flow.readings]
-//! from = { topics = ["plant/+/temp"] }
-//! where = { "json:/quality" = ["good", "fair"] }
-//! require = ["/version"]
-//! to = { postgres = "env:DATABASE_URL", table = "plant.readings" }
-//! key = ["line"]
-//! backlog = { messages = 8_000_000, full = "refuse" }
-//!
-//! [flow.readings.columns]
-//! line = "topic:2"
-//! celsius = { from = "json:/data/value", type = "float", decimal_comma = true }
-//! measured = { from = "json:/time", unit = "milliseconds", optional = true }
-//! at = "received"
-//! ```
-//!
-//! # Keys
-//! A flow's name consists of letters, digits, `-`, `_` and `.`. `from`, `to` and `columns` are required.
-//!
-//! | key | meaning |
-//! |---|---|
-//! | `from.topics` | Topic filters, none of them shared. |
-//! | `retained` | `true` also takes the messages that are retained when the flow begins. |
-//! | `where` | [Conditions](#conditions). A message that fails one is left out: it is neither a row nor a dead letter. |
-//! | `require` | JSON pointers. A message in which one of them is missing or null is a dead letter. |
-//! | `to.postgres` or `to.mssql` | Where the connection string is: `env:NAME` or `file:PATH`. The string itself is refused. |
-//! | `to.replica` | The same for a replica, which is only read. |
-//! | `to.table` | `table` or `schema.table`. Like the names of columns, it is taken as written, including its case. |
-//! | `columns` | For each column a [source](#sources), or a table of [settings](#settings-of-a-column). |
-//! | `key` | Columns. A row replaces the one that has the same values in them. They are never null. |
-//! | `backlog.messages` | How many messages may wait. By default, as many as the cluster allows a session. |
-//! | `backlog.full` | What happens then: `refuse` (the default) new messages, or `drop` waiting ones. |
-//! | `paused` | `true` keeps messages waiting instead of writing them. |
-//!
-//! # Sources
-//! | source | value | default `type` |
-//! |---|---|---|
-//! | `topic`, `topic:N` | the topic, or its level N, counted from 1 | `text` |
-//! | `json:/POINTER` | the value at a JSON pointer (RFC 6901); null counts as missing | `text` |
-//! | `json:` | the whole payload, which must be JSON | `json` |
-//! | `payload` | the whole payload | `bytes` |
-//! | `property:NAME` | a user property | `text` |
-//! | `received` | when the flow received the message | `time` |
-//! | `position` | 24 hexadecimal digits; null at QoS 0 | `text` |
-//! | `qos`, `retain` | of the delivery | `integer`, `boolean` |
-//! | `const:TEXT` | the same for every message | `text` |
-//!
-//! A key that comes twice on a pointer's way, or a property with two values, makes a dead letter. An empty payload counts as
-//! missing, except that without RETAIN it fills a `payload` column of text or bytes.
-//!
-//! # Settings of a column
-//! | setting | meaning |
-//! |---|---|
-//! | `from` | The source. Required. |
-//! | `type` | The [type](#types) with which the column is created. Values are always read as the type that the table has; `json` also applies to a text column. |
-//! | `optional`, `default` | A missing value becomes null, or this value. Otherwise it makes a dead letter, as a wrong value always does. |
-//! | `decimal_comma` | `true`: numbers in text are written `21,5`, and a point is refused. Suggests `decimal`. |
-//! | `unit` | What a time that is a number counts since 1970: `seconds`, `milliseconds`, `microseconds` or `nanoseconds`. Suggests `time`. |
-//! | `zone` | `UTC` or an offset such as `+01:00`, for times without their own. Suggests `time`. |
-//! | `encoding` | `utf-8` (the default), `latin-1` or `utf-8-or-latin-1`. A payload has one encoding, so this applies to the whole flow. A UTF-8 byte-order mark is skipped. |
-//!
-//! # Types
-//! A number, a time, a boolean or a UUID may come as text, with white space around it.
-//!
-//! | type | takes | refuses |
-//! |---|---|---|
-//! | `boolean` | `true`, `false`, `1`, `0`, `on`, `off`, in any case | |
-//! | `integer` | whole numbers of 64 bits, also `21.0` and `1e3` | fractions |
-//! | `decimal` | up to 38 digits, exactly | |
-//! | `float` | the nearest 64-bit float | NaN, infinity, a whole number whose digits would change |
-//! | `text` | strings; numbers and booleans as they are spelled | NUL, objects, arrays |
-//! | `bytes` | the payload as it is; plain text as UTF-8 | values in JSON |
-//! | `time` | ISO 8601, a date as its midnight, a leap second as the second before; a number in its `unit` | a number outside the years 1980 to 2199, which reveals a wrong unit |
-//! | `json` | JSON as it is spelled; plain text other than the payload as a string | NUL, more than 100 levels |
-//! | `uuid` | 32 hexadecimal digits, with or without the four hyphens | |
-//!
-//! # Conditions
-//! Each key of `where` is a source, and all conditions must hold. The value is a table of tests, or short for `is`.
-//!
-//! | test | the message's value |
-//! |---|---|
-//! | `is`, `not` | is, or is not, this string, number or boolean, or one in this array of strings or of numbers |
-//! | `min`, `max` | is a number, at least or at most this one |
-//! | `exists` | is there (`true`), or is missing (`false`) |
-//!
-//! A missing value passes only `not` and `exists = false`. A value that cannot be read as the test's type makes a dead letter, unless
-//! another condition leaves the message out. `decimal_comma` works as in a column.
+//! See: docs/operations/flow-reference.md.
 
 mod columns;
 mod conditions;
@@ -140,6 +53,10 @@ pub struct Flow {
     pub backlog: Backlog,
     /// Whether messages wait instead of being written.
     pub paused: bool,
+    /// Whether it takes no new messages, because it is about to be removed.
+    pub ending: bool,
+    /// The user whose processes work it; `None` if the nodes do.
+    pub worker: Option<String>,
 }
 
 /// How many messages may wait for a flow, and what happens then.
@@ -178,6 +95,8 @@ impl Flow {
         let key = fields.optional("key", |value| key(value, document)).unwrap_or_default();
         let backlog = fields.optional("backlog", backlog).unwrap_or_default();
         let paused = fields.optional("paused", flag).unwrap_or_default();
+        let ending = fields.optional("ending", flag).unwrap_or_default();
+        let worker = fields.optional("worker", text).map(str::to_owned);
 
         let encoding = one_encoding(&columns, &mut fields);
         let mut columns: Vec<Column> = columns.into_iter().map(|(column, _)| column).collect();
@@ -205,6 +124,8 @@ impl Flow {
             key,
             backlog,
             paused,
+            ending,
+            worker,
         }))
     }
 

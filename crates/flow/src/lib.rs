@@ -1,7 +1,8 @@
 //! Flows: the messages of a session become rows of a table, each exactly once (contract D16).
 //!
 //! Owns: what a flow's definition means, the mapping from a message to a row, the transaction that writes rows together with the
-//! flow's position, and the clients of the databases. Does not: know `node`, `state` or `storage`.
+//! flow's position, the clients of the databases, and the worker that joins them to a session.
+//! Does not: know `node`, `state` or `storage`.
 //! Invariants: a message's text reaches a database only as a bound value; no password is part of an error or of `Debug` output.
 //! Limits: see `limits`. See: docs/decisions/0057-flows-into-tables.md.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::indexing_slicing))]
@@ -16,5 +17,9 @@ pub mod mssql;
 pub mod position;
 #[cfg(feature = "postgres")]
 pub mod postgres;
+#[cfg(all(feature = "mssql", feature = "postgres"))]
+pub mod server;
 pub mod value;
+#[cfg(all(feature = "mssql", feature = "postgres"))]
+pub mod worker;
 pub mod writer;

@@ -12,3 +12,6 @@ pub const MOVED_POSITIONS_MAX: usize = 3;
 
 /// Dead letters that one transaction tries again. They are held in memory with their payloads.
 pub const RETRIED_LETTERS_MAX: usize = 256;
+
+/// Longest connection string. A definition may name any file.
+pub const SECRET_BYTES_MAX: u64 = 64 * 1024;

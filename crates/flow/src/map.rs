@@ -1,7 +1,7 @@
 //! The mapping from a message to a row.
 //!
-//! Owns: conditions, required fields, and the value of each column. Does not: read a definition (see [`crate::definition`], which
-//! also is the reference of what a mapping can say), know a column's length or precision, or use a clock or any input and output.
+//! Owns: conditions, required fields, and the value of each column. Does not: read a definition (see [`crate::definition`]),
+//! know a column's length or precision, or use a clock or any input and output.
 //! Invariants: a value is read as the mapping says or not at all; nothing is guessed. A row has one value for each column, null or of
 //! the table's kind. A reason never quotes the message.
 //! Limits: see [`limits`].

@@ -11,7 +11,7 @@ mod adopt;
 mod dead;
 mod rows;
 
-pub use adopt::{Cut, adopt};
+pub use adopt::{Cut, adopt, shared};
 pub use dead::{Retried, Retry, retry_dead};
 
 use crate::database::{Connector, Database, DeadLetter, Progress, Table, Trouble};
@@ -83,7 +83,7 @@ pub enum Stop {
         /// The last that it had confirmed.
         through: Position,
     },
-    /// Said until [`Writer::resume`].
+    /// Said from now on. Resuming the flow makes a new writer.
     #[error(
         "the last {DEAD_IN_A_ROW_MAX} messages all became dead letters; correct the mapping or the table, then resume the flow"
     )]
@@ -126,9 +126,9 @@ impl<C: Connector> Writer<C> {
         self.confirmed
     }
 
-    /// Goes on after [`Stop::TooManyDead`].
-    pub fn resume(&mut self) {
-        self.dead_in_a_row = 0;
+    /// Whether it writes nothing more, and says [`Stop::TooManyDead`].
+    pub fn has_stopped(&self) -> bool {
+        self.dead_in_a_row >= DEAD_IN_A_ROW_MAX
     }
 
     /// Writes messages in the order received. An empty batch only connects.
@@ -137,7 +137,7 @@ impl<C: Connector> Writer<C> {
     /// Offer the batch again later, with or without further messages behind it. If the outcome of a commit is unknown, the
     /// messages without a position have been taken out of it. After a cancelled call the caller must take them out.
     pub async fn write(&mut self, batch: &mut Vec<Message>) -> Result<Written, Stop> {
-        if self.dead_in_a_row >= DEAD_IN_A_ROW_MAX {
+        if self.has_stopped() {
             return Err(Stop::TooManyDead);
         }
         let (mut database, mut progress) = match self.open.take() {

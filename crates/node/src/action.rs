@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_codec::TopicFilter;
+use quorate_codec::{Text, TopicFilter};
 use quorate_state::command::{AdvertisedListener, Duty, RouteTarget};
 use quorate_state::definitions::DefinitionsUpdate;
 use quorate_state::effect::DropReason;
 use quorate_state::{
-    BackupId, ConnId, GroupId, Incarnation, LogIndex, NodeId, SessionLimits, WillAuthor, WillId,
+    BackupId, ConnId, GroupId, Incarnation, LogIndex, MessagePosition, NodeId, SessionLimits, WillAuthor,
+    WillId,
 };
 
 use crate::consensus::time::ClockOrigin;
@@ -134,6 +135,13 @@ pub enum Action {
     },
     /// Count dropped messages.
     Dropped(DropReason, u64),
+    /// Name a message that a flow had no room for. `Dropped` counts it.
+    FlowDropped {
+        /// The client identifier of the flow's session.
+        client_id: Text,
+        /// The message.
+        position: MessagePosition,
+    },
     /// End the process at once, and say why: this program cannot read what the others wrote, and must not go on without
     /// it.
     Stop(String),

@@ -37,6 +37,8 @@ pub use login::{Login, Verdict};
 use publish::Publishing;
 use revocation::Revocation;
 use subscribe::Subscribing;
+use worker::Worker;
+pub use worker::{FlowEntry, Flows};
 
 mod admission;
 mod authentication;
@@ -49,6 +51,7 @@ mod direct;
 mod gate;
 pub mod limits;
 mod login;
+mod positions;
 mod publish;
 mod queued;
 mod rates;
@@ -56,6 +59,7 @@ mod revocation;
 mod subscribe;
 mod system;
 mod topic_cache;
+mod worker;
 
 use limits::{
     FILTERS_PENDING_MAX, LEFT_WAIT_MAX, PUBLISHES_PENDING_MAX, RETRY_AFTER, ROOM_RETRY_AFTER,
@@ -108,7 +112,9 @@ pub struct Context<'a> {
     pub pressure: Pressure,
     /// Who may do what.
     pub policy: &'a Policy,
-    /// The revision of the definitions that `policy` reflects.
+    /// The defined flows.
+    pub flows: &'a Flows,
+    /// The revision of the definitions that `policy` and `flows` reflect.
     pub revision: Revision,
     /// The calendar time, at which credentials and bans end.
     pub wall: WallTime,
@@ -153,6 +159,8 @@ pub struct Client {
     /// Hash of the client identifier; 0 before CONNECT.
     client_hash: u64,
     gate: Gate,
+    /// Set if the client works a flow.
+    worker: Option<Box<Worker>>,
     publishing: Publishing,
     subscribing: Subscribing,
     revocation: Revocation,
@@ -225,6 +233,7 @@ impl Client {
             server_reference: None,
             client_hash: 0,
             gate: Gate::default(),
+            worker: None,
             publishing: Publishing::default(),
             subscribing: Subscribing::default(),
             revocation: Revocation::default(),
@@ -519,9 +528,17 @@ impl Client {
             return;
         }
         match event {
-            ClientEvent::Connected { session_present, group, session, epoch, expiry, subscriptions } => {
+            ClientEvent::Connected {
+                session_present,
+                group,
+                session,
+                epoch,
+                expiry,
+                subscriptions,
+                lineage,
+            } => {
                 let session = DurableSession { group, session, epoch };
-                self.connected(&session_present, session, expiry, subscriptions, out, now);
+                self.connected(&session_present, (session, lineage), expiry, subscriptions, out, now);
             }
             ClientEvent::Refused(reason) => self.refuse_connect(reason, out),
             ClientEvent::PublishApplied { number, outcome } => self.publish_applied(number, outcome),
@@ -565,6 +582,10 @@ impl Client {
             }
             match event {
                 Event::Connect(connect) => self.connect(connect, context, out, now),
+                Event::Publish { publish, .. } if self.works_flow() => self.take_report(publish, out),
+                Event::Auth(_) | Event::Subscribe(_) | Event::Unsubscribe(_) if self.works_flow() => {
+                    self.close(ReasonCode::NOT_AUTHORIZED, out);
+                }
                 Event::Auth(step) => Client::continue_login(step, out),
                 Event::Publish { publish, topic, token } => {
                     self.publish(publish, topic, token, context, out, now)

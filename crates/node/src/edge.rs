@@ -8,7 +8,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_codec::{PacketId, QoS, ReasonCode, Text, TopicFilter};
 use quorate_state::command::{SessionExpiry, SubscribeFilter};
-use quorate_state::{ConnId, DeliverySeq, Epoch, GroupId, Identity, Message, NodeId, SessionId, Will};
+use quorate_state::control::History;
+use quorate_state::{
+    ConnId, DeliverySeq, Epoch, GroupId, Identity, LogIndex, Message, MessagePosition, NodeId, SessionId,
+    Will,
+};
 
 use crate::durable::Durable;
 use crate::lease_requests::RequestNumber;
@@ -135,6 +139,8 @@ pub struct ConnectRequest {
     pub receive_max: u16,
     /// Whom the client speaks for.
     pub principal: Identity,
+    /// The client asks for the position of each message.
+    pub positions: bool,
     /// The will.
     pub will: Option<Will>,
 }
@@ -157,6 +163,8 @@ pub enum ClientEvent {
         expiry: SessionExpiry,
         /// The subscriptions of a resumed session.
         subscriptions: Vec<SubscribeFilter>,
+        /// Set if its messages come with their positions.
+        lineage: Option<Box<Lineage>>,
     },
     /// CONNECT cannot be served: send CONNACK with the reason and close.
     Refused(ReasonCode),
@@ -226,6 +234,17 @@ pub enum ClientEvent {
     Close(ReasonCode),
 }
 
+/// What gives the positions of a session their meaning.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Lineage {
+    /// The cluster's history.
+    pub history: History,
+    /// Earlier ones, the parent first, each with the last entry of the session's partition that the next has too.
+    pub ancestors: Vec<(History, LogIndex)>,
+    /// Of a flow's session: the last message that a worker has acknowledged.
+    pub acknowledged: Option<MessagePosition>,
+}
+
 /// What a partition did with a publish.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PublishOutcome {
@@ -254,6 +273,8 @@ pub struct SessionDelivery {
     pub identifiers: Vec<u32>,
     /// Remaining lifetime in seconds.
     pub expiry_s: Option<u32>,
+    /// The position of the message, if the client has asked for it.
+    pub position: Option<MessagePosition>,
     /// The message; `None` when the client has received it already (QoS 2): then PUBREL is to be sent.
     pub message: Option<Message>,
 }
@@ -323,6 +344,8 @@ pub struct ClientOutput {
     pub login: Option<Box<crate::client::Login>>,
     /// What the gate refused in this call, or in `report` would have refused.
     pub denials: Vec<crate::client::Denial>,
+    /// What a flow's worker has reported, oldest first.
+    pub flow_reports: Vec<Bytes>,
     /// Messages dropped by this call, by reason: counted in the metrics.
     pub dropped: Vec<(quorate_state::effect::DropReason, u64)>,
 }

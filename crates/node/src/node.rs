@@ -15,6 +15,7 @@ mod definitions;
 mod deliver;
 mod disk_watch;
 mod explain;
+mod flows;
 mod fresh_lease;
 mod leadership;
 mod lease;
@@ -230,6 +231,7 @@ pub struct Node {
     barrier: LogIndex,
     /// Changes of the definitions that wait for it.
     definition_answers: definitions::Answers,
+    flows: flows::Flows,
     /// As leader of control: incarnations that are declared lost, and get no lease from this leadership any more.
     lost: BTreeSet<(NodeId, Incarnation)>,
     /// Those of them that are not in the log yet.
@@ -305,6 +307,7 @@ impl Node {
             lease_table: None,
             barrier: LogIndex(0),
             definition_answers: definitions::Answers::default(),
+            flows: flows::Flows::default(),
             lost: BTreeSet::new(),
             lost_unproposed: Vec::new(),
             retained: RetainedReads::default(),
@@ -698,6 +701,7 @@ impl Node {
         self.tick_retained(now);
         self.tick_bounds(now);
         self.tick_releases();
+        self.tick_flows();
         self.route_wills(now);
         self.tick_wills(now);
         self.tick_placement(now);
@@ -779,6 +783,7 @@ impl Node {
         self.answer_retained();
         self.move_subscribes(now);
         self.answer_definitions();
+        self.answer_flows();
         self.resume_retained(now);
     }
 
@@ -804,7 +809,11 @@ impl Node {
             Effect::Dropped { reason, count } if leading => {
                 self.actions.push_back(Action::Dropped(reason, count));
             }
+            Effect::FlowDropped { session, position } if leading => {
+                self.flow_dropped(group, session, position)
+            }
             Effect::Deliver(_)
+            | Effect::FlowDropped { .. }
             | Effect::Close { .. }
             | Effect::WillsDue
             | Effect::Outbox { .. }

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_codec::{PacketId, QoS, Text, TopicFilter, TopicName};
 use quorate_state::{
-    CONTROL, ConnId, DeliverySeq, GroupId, Incarnation, LogIndex, Message, NodeId, Reply, SessionId,
-    StreamId, StreamSeq, Timestamp,
+    CONTROL, ConnId, DeliverySeq, GroupId, Incarnation, LogIndex, Message, MessagePosition, NodeId, Reply,
+    SessionId, StreamId, StreamSeq, Timestamp,
 };
 
 use crate::action::PeerAddress;
@@ -746,7 +746,11 @@ fn put_delivery(out: &mut BytesMut, delivery: &SessionDelivery) {
     out.put_u16_le(delivery.packet_id.get());
     let received = u8::from(delivery.message.is_none());
     let flags = u8::from(delivery.retain) << 2 | u8::from(delivery.dup) << 3 | received << 4;
-    out.put_u8(delivery.qos as u8 | flags);
+    out.put_u8(delivery.qos as u8 | flags | u8::from(delivery.position.is_some()) << 5);
+    if let Some(position) = delivery.position {
+        out.put_u64_le(position.index.0);
+        out.put_u32_le(position.offset);
+    }
     put_expiry(out, delivery.expiry_s);
     put_count(out, delivery.identifiers.len());
     for identifier in &delivery.identifiers {
@@ -771,6 +775,11 @@ fn read_delivery(reader: &mut Reader) -> Result<SessionDelivery, Malformed> {
         2 => QoS::ExactlyOnce,
         _ => return Err(Malformed("delivery flags")),
     };
+    let position = if flags & 32 == 0 {
+        None
+    } else {
+        Some(MessagePosition { index: LogIndex(reader.u64("position")?), offset: reader.u32("position")? })
+    };
     let expiry_s = read_expiry(reader)?;
     let mut identifiers = Vec::new();
     for _ in 0..reader.count(4, "identifier count")? {
@@ -790,6 +799,7 @@ fn read_delivery(reader: &mut Reader) -> Result<SessionDelivery, Malformed> {
         dup: flags & 8 != 0,
         identifiers,
         expiry_s,
+        position,
         message,
     })
 }

@@ -74,6 +74,7 @@ fn frames() -> Vec<PeerMessage> {
         identifiers: vec![1, 268_435_455],
         expiry_s: Some(90),
         message: Some(message()),
+        position: None,
     };
     let plain = SessionDelivery {
         seq: DeliverySeq(9),
@@ -269,4 +270,14 @@ fn frame_cut_short_or_with_more_behind_is_malformed() {
         let longer: Bytes = [&whole[..], &[0]].concat().into();
         assert!(PeerMessage::decode(longer).is_err(), "a byte behind {frame:?}");
     }
+}
+
+#[test]
+fn delivery_with_its_position_is_written_and_read_alike() {
+    let mut frames = frames();
+    frames.retain(|frame| matches!(frame, PeerMessage::Deliver { .. }));
+    if let [PeerMessage::Deliver { items, .. }] = &mut frames[..] {
+        items[0].2.position = Some(quorate_state::MessagePosition { index: LogIndex(9), offset: 256 });
+    }
+    check_golden("peer-frames-positions.hex", include_str!("golden/peer-frames-positions.hex"), &frames);
 }

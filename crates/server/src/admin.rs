@@ -12,6 +12,7 @@ pub mod duty;
 pub mod error;
 pub mod events;
 pub mod figures;
+mod flows;
 pub mod gather;
 pub mod guard;
 pub mod health;

@@ -6,6 +6,7 @@
 pub mod context;
 pub mod decision;
 pub mod disconnects;
+pub mod flows;
 pub mod local;
 pub mod message;
 pub mod session;

@@ -609,6 +609,15 @@ pub const REVOCATION_FILE_BYTES_MAX: u64 = 8 * 1024 * 1024;
 /// A client whose connections end this often within `CONTEST_WINDOW` is flapping.
 pub const FLAPPING_ENDS: usize = 15;
 
+/// How long a worker's report of trouble counts after it has left. Within that time it, or another one, has tried again.
+pub const FLOW_TROUBLE_KEPT: Duration = Duration::from_secs(60);
+
+/// Pause before a flow's worker is started again, so that one that fails at once does not spin.
+pub const FLOW_RESTART_PAUSE: Duration = Duration::from_secs(1);
+
+/// How full a flow's backlog is, in percent, when the log warns of it.
+pub const FLOW_WARNED_PERCENTS: [u64; 3] = [50, 80, 100];
+
 const _: () = assert!(quorate_access::limits::ARGON2_MEMORY_BYTES_MAX <= HASH_MEMORY_MIB_MAX << 20);
 const _: () = assert!(HASHES_WAITING_MAX * 4 <= HANDSHAKES_MAX);
 const _: () = assert!(REPAIR_CHUNK_BYTES * 2 <= SMALL_FRAME_BYTES_MAX);

@@ -10,6 +10,7 @@ pub mod daemon;
 pub mod error;
 mod first_definitions;
 mod first_start;
+mod flow_workers;
 mod recovery;
 pub mod sockets;
 mod systemd;

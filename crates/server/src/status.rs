@@ -7,6 +7,7 @@ pub mod diagnostics;
 pub mod disconnects;
 pub mod events;
 pub mod figures;
+pub mod flows;
 pub mod headroom;
 pub mod history;
 pub mod load_average;

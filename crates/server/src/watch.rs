@@ -6,6 +6,7 @@ pub mod admission;
 pub mod context;
 pub mod data_dir;
 pub mod disk_space;
+pub mod flows;
 pub mod health;
 pub mod key_sets;
 pub mod memory;

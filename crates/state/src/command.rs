@@ -8,6 +8,7 @@ use bytes::Bytes;
 use quorate_codec::{PacketId, QoS, SubscriptionOptions, Text, TopicFilter, TopicName};
 
 use crate::config::SessionLimits;
+use crate::flow::FlowSession;
 use crate::ids::{
     BackupId, Epoch, GroupId, Incarnation, LogIndex, NodeId, Owner, SessionId, ShareId, ShareVersion,
     StreamId, StreamSeq, Timestamp, WillId,
@@ -123,6 +124,8 @@ pub enum Voucher {
     Password,
     /// A signed token.
     Token,
+    /// The node, which has checked that the client may work the flow of this client identifier.
+    Flow,
 }
 
 /// The client that left a will. The will carries it, so that its rights can be checked when the will is due.
@@ -140,7 +143,7 @@ impl Voucher {
     pub fn is_proof(self) -> bool {
         match self {
             Voucher::Unsaid | Voucher::Nothing => false,
-            Voucher::Certificate | Voucher::Password | Voucher::Token => true,
+            Voucher::Certificate | Voucher::Password | Voucher::Token | Voucher::Flow => true,
         }
     }
 }
@@ -156,6 +159,7 @@ impl Identity {
     #[must_use]
     pub fn admits(&self, other: &Identity) -> bool {
         match (self.voucher, other.voucher) {
+            (Voucher::Flow, _) | (_, Voucher::Flow) => self.voucher == other.voucher,
             (_, Voucher::Unsaid) => self.name == other.name,
             // Who has proved nothing owns nothing.
             (Voucher::Nothing, _) => true,
@@ -215,6 +219,8 @@ pub enum Command {
         /// Whom the client speaks for: decides whether it may have the session. From level 3 on it says what vouches for that, and
         /// then the client's next connection waits for the will of this one.
         principal: Identity,
+        /// The client asks for the position of each message. Only a durable session gets them. Not before level 3.
+        positions: bool,
         /// The will of this connection.
         will: Option<Will>,
     },
@@ -379,6 +385,24 @@ pub enum Command {
         node: NodeId,
         /// Last dead incarnation; lower ones are dead too.
         incarnation: Incarnation,
+    },
+    // ---- flows; not before level 3 ----
+    /// Makes, changes or ends the session of a flow; sent by control.
+    SetFlow(Box<FlowSession>),
+    /// Asks for the routes of a flow's session. Answered with `Reply::Subscribed`, or with `Reply::Unsettled` while the partition is
+    /// behind control.
+    AwaitFlow {
+        /// The session's client identifier.
+        client_id: Text,
+        /// The last command that control had posted to the partition.
+        posted: StreamSeq,
+    },
+    /// The connection has sent all retained messages that a flow's session awaited.
+    FlowSeeded {
+        /// Session.
+        session: SessionId,
+        /// Epoch of the connection.
+        epoch: Epoch,
     },
     // ---- share groups ----
     /// A session takes part in a share group from now on, or again, or differently; to the group's home partition.

@@ -16,15 +16,18 @@ use crate::config::SessionLimits;
 use crate::definitions::{Definitions, Proposal};
 use crate::effect::{Effect, Reply};
 use crate::group_state::{Apply, GroupState, Place};
+use crate::hash::partition_of_client;
 use crate::ids::{CONTROL, GroupId, Incarnation, LogIndex, MessageRef, NodeId, Timestamp};
 use crate::limits::LISTENERS_PER_NODE_MAX;
 use crate::wire::{Reader, own_filter, own_text};
 
 mod checkpoint;
+mod history;
 mod plan;
 mod refound;
 mod removal;
 
+pub use history::{Ancestor, History};
 pub use removal::{MemberState, Move, RemovalState};
 
 use removal::{Members, Wish};
@@ -94,6 +97,9 @@ pub const PURGE_OFFLINE_LEVEL: u32 = 3;
 
 /// From this level on, operators can define users, roles and rules.
 pub const DEFINITIONS_LEVEL: u32 = 3;
+
+/// From this level on, sessions can have the positions of their messages, and a restored cluster knows its ancestors.
+pub const POSITIONS_LEVEL: u32 = 3;
 
 /// What is fixed when a cluster is bootstrapped.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -171,6 +177,8 @@ pub struct Control {
     /// Who the members of groups are, as their leaders told.
     members: BTreeMap<GroupId, Members>,
     definitions: Definitions,
+    /// The parent first. Only a restore changes them, and it stores the state whole.
+    ancestors: Vec<Ancestor>,
     dirty_nodes: BTreeSet<NodeId>,
     dirty_placement: BTreeSet<GroupId>,
     dirty_routes: BTreeSet<TopicFilter>,
@@ -217,6 +225,7 @@ impl Control {
             wishes: BTreeMap::new(),
             members: BTreeMap::new(),
             definitions: Definitions::default(),
+            ancestors: Vec::new(),
             dirty_nodes: BTreeSet::new(),
             dirty_placement: BTreeSet::new(),
             dirty_routes: BTreeSet::new(),
@@ -537,7 +546,11 @@ impl Control {
         }
         match self.definitions.apply(proposal) {
             Ok(update) => effects.extend(update.map(|update| Effect::Defined(Box::new(update)))),
-            Err(why) => self.refuse(place, why, effects),
+            Err(why) => return self.refuse(place, why, effects),
+        }
+        for session in &proposal.flows {
+            let home = partition_of_client(session.client_id.as_str(), self.config.partitions);
+            self.state.post(home, &Command::SetFlow(Box::new(session.clone())));
         }
     }
 
@@ -733,6 +746,9 @@ impl Apply for Control {
             | Command::Acknowledge { .. }
             | Command::Enqueue { .. }
             | Command::DeferLive { .. }
+            | Command::SetFlow(_)
+            | Command::AwaitFlow { .. }
+            | Command::FlowSeeded { .. }
             | Command::Purge { .. }
             | Command::PurgeOffline { .. }
             | Command::PurgeOwned { .. }

@@ -11,6 +11,7 @@ use std::fmt;
 use bytes::Bytes;
 use quorate_codec::Text;
 
+use crate::flow::FlowSession;
 use crate::limits::{
     CHANGE_RECORD_BYTES_MAX, CHANGE_RECORDS_MAX, DEFINITION_CHANGE_BYTES_MAX, DEFINITION_EDITS_MAX,
     DEFINITION_KEY_BYTES_MAX, DEFINITIONS_BYTES_MAX, DEFINITIONS_MAX,
@@ -76,6 +77,8 @@ pub struct Proposal {
     pub record: ChangeRecord,
     /// The edits, in ascending order of their keys.
     pub edits: Vec<Edit>,
+    /// The sessions that flows have after the change. Control hands them to their partitions, also if there are no edits.
+    pub flows: Vec<FlowSession>,
 }
 
 /// What a reader of the definitions needs in order to follow control.

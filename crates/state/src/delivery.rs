@@ -48,9 +48,17 @@ pub(crate) fn dropped(effects: &mut Vec<Effect>, reason: DropReason, count: u64)
     }
 }
 
-/// Most unacknowledged messages on a connection with this Receive Maximum.
-pub(crate) fn window_max(config: &PartitionConfig, receive_max: u16) -> u16 {
-    receive_max.min(config.inflight_max).clamp(1, INFLIGHT_MESSAGES_MAX)
+/// Most unacknowledged messages on the session's connection. A client that asks for positions commits them in batches, and needs more.
+pub(crate) fn window_max(config: &PartitionConfig, session: &Session) -> u16 {
+    let allowed = if session.positions { INFLIGHT_MESSAGES_MAX } else { config.inflight_max };
+    session.receive_max.min(allowed).clamp(1, INFLIGHT_MESSAGES_MAX)
+}
+
+/// How many messages may be queued for a session, and what happens then.
+pub(crate) fn queue_bound(config: &PartitionConfig, session: &Session) -> (u64, Overflow) {
+    let Some(flow) = &session.flow else { return (config.queue_messages_max, config.overflow) };
+    let overflow = if flow.backlog.drops { Overflow::DropOldest } else { Overflow::RejectPublisher };
+    (flow.backlog.messages_max.unwrap_or(config.queue_messages_max), overflow)
 }
 
 impl Delivery<'_> {
@@ -59,7 +67,7 @@ impl Delivery<'_> {
         if session.owner().is_none() {
             return 0;
         }
-        usize::from(window_max(self.config, session.receive_max))
+        usize::from(window_max(self.config, session))
     }
 
     fn goes_out_at_once(&self, session: &Session) -> bool {
@@ -75,7 +83,8 @@ impl Delivery<'_> {
         if self.goes_out_at_once(session) {
             return true;
         }
-        while let Some(_reason) = self.excess(session, bytes) {
+        let (messages_max, overflow) = queue_bound(self.config, session);
+        while overflow == Overflow::RejectPublisher && self.excess(session, messages_max, bytes).is_some() {
             if !self.drop_expired_front(session, marks) {
                 return false;
             }
@@ -103,8 +112,8 @@ impl Delivery<'_> {
     /// Order gives way before a limit is reached, so that deferring never costs a message.
     fn resume_live_if_full(&mut self, session: &mut Session, marks: &mut DirtySessions, bytes: u32) {
         let Some(deferred) = &session.deferred else { return };
-        if deferred.messages().len() as u64 >= DEFERRED_MESSAGES_MAX || self.excess(session, bytes).is_some()
-        {
+        let is_full = self.excess(session, self.config.queue_messages_max, bytes).is_some();
+        if deferred.messages().len() as u64 >= DEFERRED_MESSAGES_MAX || is_full {
             self.resume_live(session, marks);
         }
     }
@@ -129,8 +138,7 @@ impl Delivery<'_> {
         if !queued.is_shared()
             && let Err(reason) = self.make_room(session, marks, queued.message.bytes)
         {
-            self.lose(session, marks, reason);
-            return;
+            return self.overflow(session, marks, queued, reason);
         }
         self.count_unsent(session, queued);
         session.queue.push(queued);
@@ -169,6 +177,10 @@ impl Delivery<'_> {
             self.totals.inflight -= 1;
             self.release(session, queued);
             marks.mark(session, dirty::DELIVERY);
+            if let Some(flow) = &mut session.flow {
+                flow.acknowledged = flow.acknowledged.max(queued.message.position());
+                marks.mark(session, dirty::FLOW);
+            }
         }
     }
 
@@ -224,6 +236,20 @@ impl Delivery<'_> {
         marks.mark(session, dirty::DROPS);
     }
 
+    /// Counts a message for which there is no room. A flow's is also named.
+    fn overflow(
+        &mut self,
+        session: &mut Session,
+        marks: &mut DirtySessions,
+        lost: Queued,
+        reason: DropReason,
+    ) {
+        if session.flow.is_some() {
+            self.effects.push(Effect::FlowDropped { session: session.id, position: lost.message.position() });
+        }
+        self.lose(session, marks, reason);
+    }
+
     /// A message in the form in which it is sent to the connection.
     pub(crate) fn delivery(
         now: Timestamp,
@@ -244,6 +270,7 @@ impl Delivery<'_> {
             identifiers: queued.identifiers,
             expiry_s: queued.expires.remaining_s(now),
             message: queued.message,
+            tells_position: session.positions,
         }
     }
 
@@ -314,8 +341,8 @@ impl Delivery<'_> {
     }
 
     /// Which quota one more message would exceed.
-    fn excess(&self, session: &Session, bytes: u32) -> Option<DropReason> {
-        if session.unsent_messages() >= self.config.queue_messages_max {
+    fn excess(&self, session: &Session, messages_max: u64, bytes: u32) -> Option<DropReason> {
+        if session.unsent_messages() >= messages_max {
             Some(DropReason::QueueMessages)
         } else if session.unsent_bytes() + u64::from(bytes) > self.config.queue_bytes_max {
             Some(DropReason::QueueBytes)
@@ -369,18 +396,22 @@ impl Delivery<'_> {
         marks: &mut DirtySessions,
         bytes: u32,
     ) -> Result<(), DropReason> {
-        while let Some(reason) = self.excess(session, bytes) {
+        let (mut messages_max, overflow) = queue_bound(self.config, session);
+        if overflow == Overflow::RejectPublisher {
+            // A flow's own bound is for publishers that can be refused; nobody can be told any more.
+            messages_max = messages_max.max(self.config.queue_messages_max);
+        }
+        while let Some(reason) = self.excess(session, messages_max, bytes) {
             if self.drop_expired_front(session, marks) {
                 continue;
             }
-            let can_fit =
-                self.config.queue_messages_max > 0 && u64::from(bytes) <= self.config.queue_bytes_max;
-            if self.config.overflow != Overflow::DropOldest || !can_fit {
+            let can_fit = messages_max > 0 && u64::from(bytes) <= self.config.queue_bytes_max;
+            if overflow != Overflow::DropOldest || !can_fit {
                 return Err(reason);
             }
             let Some(oldest) = self.pop(session, marks) else { return Err(reason) };
             self.release(session, oldest);
-            self.lose(session, marks, reason);
+            self.overflow(session, marks, oldest, reason);
         }
         Ok(())
     }

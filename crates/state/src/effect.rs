@@ -7,8 +7,8 @@ use quorate_codec::{PacketId, QoS, ReasonCode, Text};
 
 use crate::command::{SessionExpiry, SubscribeFilter};
 use crate::ids::{
-    BackupId, DeliverySeq, Epoch, GroupId, Incarnation, MessageRef, NodeId, Owner, SessionId, ShareVersion,
-    StreamId, StreamSeq,
+    BackupId, DeliverySeq, Epoch, GroupId, Incarnation, MessagePosition, MessageRef, NodeId, Owner,
+    SessionId, ShareVersion, StreamId, StreamSeq,
 };
 
 /// Something to be done because an entry was applied.
@@ -63,6 +63,13 @@ pub enum Effect {
         /// How many.
         count: u64,
     },
+    /// A flow has no room for a message, and does not get it. `Dropped` counts it.
+    FlowDropped {
+        /// The flow's session.
+        session: SessionId,
+        /// The message.
+        position: MessagePosition,
+    },
     /// Control: routes changed (filter, target, added or removed).
     RouteChanged {
         /// Filter.
@@ -110,6 +117,8 @@ pub struct Deliver {
     pub expiry_s: Option<u32>,
     /// Body.
     pub message: MessageRef,
+    /// The client has asked for the position of each message. Never below level 3.
+    pub tells_position: bool,
 }
 
 /// Why a message was dropped for one session.
@@ -175,6 +184,8 @@ pub enum Reply {
         version: ShareVersion,
         /// Wills of the client's earlier connections have not arrived everywhere: CONNACK waits for them. Never below level 3.
         owes_wills: bool,
+        /// Of a flow's session: the last message that a worker has acknowledged.
+        acknowledged: Option<MessagePosition>,
     },
     /// CONNECT refused.
     ConnectRefused(ReasonCode),
@@ -187,7 +198,7 @@ pub enum Reply {
     /// PUBREL for a packet identifier that is not in use.
     NotFound,
     /// PUBREL of a message that is to be retained, which the partition of its topic is not known to have: the packet
-    /// identifier is still in use, ask again. Of `Command::AwaitWills`: they have not arrived.
+    /// identifier is still in use, ask again. Of `Command::AwaitWills` and `Command::AwaitFlow`: ask again.
     Unsettled,
     /// The session takes part in the share group.
     ShareJoined {

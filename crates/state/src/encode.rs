@@ -12,6 +12,7 @@ use crate::command::{
     PublishTarget, RouteTarget, SessionExpiry, Voucher, Will, WillAuthor,
 };
 use crate::config::SessionLimits;
+use crate::flow::FlowSession;
 use crate::ids::{
     BackupId, Epoch, GroupId, Incarnation, LogIndex, NodeId, Owner, SessionId, StreamSeq, WillId,
 };
@@ -69,10 +70,16 @@ pub(crate) mod tag {
     pub(crate) const NODE_REMOVE: u8 = 42;
     pub(crate) const MEMBERS: u8 = 43;
     pub(crate) const DEFINE: u8 = 44;
+    pub(crate) const SET_FLOW: u8 = 48;
+    pub(crate) const AWAIT_FLOW: u8 = 49;
+    pub(crate) const FLOW_SEEDED: u8 = 50;
 }
 
 const PUBLISH_STORE_RETAINED: u8 = 0b01;
 const PUBLISH_FAN_OUT: u8 = 0b10;
+
+/// In the byte of [`put_flag_and_voucher`], for a CONNECT and a session.
+pub(crate) const POSITIONS: u8 = 0b10_0000;
 
 const MESSAGE_RETAIN: u8 = 0b0_0100;
 const MESSAGE_EXPIRY: u8 = 0b0_1000;
@@ -160,7 +167,7 @@ impl WillAuthor {
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let (_, voucher) = flag_and_voucher(reader)?;
+        let (_, voucher, _) = flag_and_voucher(reader)?;
         let (client_id, name) = (reader.text()?, reader.text()?);
         Ok(Self { client_id, principal: Identity { name, voucher, issuer: issuer(reader, voucher)? } })
     }
@@ -379,8 +386,21 @@ impl Command {
                 put_session(out, tag::RECEIVE, *session, *epoch);
                 put_packet_ids(out, packet_ids);
             }
-            Self::Connect { client_id, owner, clean_start, expiry, receive_max, principal, will } => {
-                out.put_slice(&[tag::CONNECT, put_flag_and_voucher(*clean_start, principal.voucher)]);
+            Self::Connect {
+                client_id,
+                owner,
+                clean_start,
+                expiry,
+                receive_max,
+                principal,
+                positions,
+                will,
+            } => {
+                let positions = if *positions { POSITIONS } else { 0 };
+                out.put_slice(&[
+                    tag::CONNECT,
+                    put_flag_and_voucher(*clean_start, principal.voucher) | positions,
+                ]);
                 put_owner(out, *owner);
                 put_expiry(out, *expiry);
                 out.put_u16_le(*receive_max);
@@ -408,6 +428,16 @@ impl Command {
                 put_session(out, tag::DEFER_LIVE, *session, *epoch);
                 out.put_u8(u8::from(*defer));
             }
+            Self::SetFlow(session) => {
+                out.put_u8(tag::SET_FLOW);
+                session.encode(out);
+            }
+            Self::AwaitFlow { client_id, posted } => {
+                out.put_u8(tag::AWAIT_FLOW);
+                put_text(out, client_id.as_str());
+                out.put_u64_le(posted.0);
+            }
+            Self::FlowSeeded { session, epoch } => put_session(out, tag::FLOW_SEEDED, *session, *epoch),
             Self::SentAway { session, epoch } => put_session(out, tag::SENT_AWAY, *session, *epoch),
             Self::AwaitWills { session, epoch } => put_session(out, tag::AWAIT_WILLS, *session, *epoch),
             Self::Disconnect { session, epoch, expiry, normal } => {
@@ -618,8 +648,18 @@ impl Command {
                 } else {
                     None
                 };
-                let Connect { client_id, owner, clean_start, expiry, receive_max, principal } = connect;
-                Self::Connect { client_id, owner, clean_start, expiry, receive_max, principal, will }
+                let Connect { client_id, owner, clean_start, expiry, receive_max, principal, positions } =
+                    connect;
+                Self::Connect {
+                    client_id,
+                    owner,
+                    clean_start,
+                    expiry,
+                    receive_max,
+                    principal,
+                    positions,
+                    will,
+                }
             }
             tag::PUBLISH_WILL => {
                 let will = WillId(reader.u64()?);
@@ -631,6 +671,14 @@ impl Command {
             tag::DEFER_LIVE => {
                 let (session, epoch) = session_epoch(&mut reader)?;
                 Self::DeferLive { session, epoch, defer: reader.flag()? }
+            }
+            tag::SET_FLOW => Self::SetFlow(Box::new(FlowSession::read(&mut reader)?)),
+            tag::AWAIT_FLOW => {
+                Self::AwaitFlow { client_id: reader.text()?, posted: StreamSeq(reader.u64()?) }
+            }
+            tag::FLOW_SEEDED => {
+                let (session, epoch) = session_epoch(&mut reader)?;
+                Self::FlowSeeded { session, epoch }
             }
             tag::SENT_AWAY => {
                 let (session, epoch) = session_epoch(&mut reader)?;
@@ -728,18 +776,19 @@ pub(crate) struct Connect {
     pub(crate) expiry: SessionExpiry,
     pub(crate) receive_max: u16,
     pub(crate) principal: Identity,
+    pub(crate) positions: bool,
 }
 
 /// Reads a CONNECT up to its will; whether it has one.
 fn connect(reader: &mut Reader<'_>) -> Result<(Connect, bool), DecodeError> {
-    let (clean_start, voucher) = flag_and_voucher(reader)?;
+    let (clean_start, voucher, positions) = flag_and_voucher(reader)?;
     let owner = owner(reader)?;
     let expiry = expiry(reader)?;
     let receive_max = reader.u16()?;
     let client_id = reader.text()?;
     let principal = Identity { name: reader.text()?, voucher, issuer: issuer(reader, voucher)? };
     let has_will = reader.flag()?;
-    Ok((Connect { client_id, owner, clean_start, expiry, receive_max, principal }, has_will))
+    Ok((Connect { client_id, owner, clean_start, expiry, receive_max, principal, positions }, has_will))
 }
 
 /// A flag, and what vouches for an identity, in one byte: it is the flag alone where nobody said, as below level 3.
@@ -750,23 +799,25 @@ pub(crate) fn put_flag_and_voucher(flag: bool, voucher: Voucher) -> u8 {
         Voucher::Certificate => 0b100,
         Voucher::Password => 0b110,
         Voucher::Token => 0b1000,
+        Voucher::Flow => 0b1010,
     };
     u8::from(flag) | voucher
 }
 
-/// Reads what [`put_flag_and_voucher`] gives.
-pub(crate) fn flag_and_voucher(reader: &mut Reader<'_>) -> Result<(bool, Voucher), DecodeError> {
+/// Reads what [`put_flag_and_voucher`] gives, and [`POSITIONS`].
+pub(crate) fn flag_and_voucher(reader: &mut Reader<'_>) -> Result<(bool, Voucher, bool), DecodeError> {
     let at = reader.at();
     let byte = reader.u8()?;
-    let voucher = match byte & !1 {
+    let voucher = match byte & !(1 | POSITIONS) {
         0 => Voucher::Unsaid,
         0b010 => Voucher::Nothing,
         0b100 => Voucher::Certificate,
         0b110 => Voucher::Password,
         0b1000 => Voucher::Token,
+        0b1010 => Voucher::Flow,
         _ => return Err(DecodeError::Tag { tag: byte, at }),
     };
-    Ok((byte & 1 != 0, voucher))
+    Ok((byte & 1 != 0, voucher, byte & POSITIONS != 0))
 }
 
 /// Only a token has an issuer.

@@ -114,3 +114,27 @@ pub struct MessageRef {
     /// Length of the encoded message in bytes.
     pub bytes: u32,
 }
+
+/// Where a message stands in its partition's log. The index alone is not unique: an entry holds many messages.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
+pub struct MessagePosition {
+    /// Entry that carries the message.
+    pub index: LogIndex,
+    /// Offset of the message in the entry.
+    pub offset: u32,
+}
+
+impl MessageRef {
+    /// Where the message stands.
+    #[must_use]
+    pub fn position(self) -> MessagePosition {
+        MessagePosition { index: self.index, offset: self.offset }
+    }
+}
+
+/// Hexadecimal digits of a fixed width, so that text order is message order.
+impl fmt::Display for MessagePosition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}{:08x}", self.index.0, self.offset)
+    }
+}

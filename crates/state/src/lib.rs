@@ -15,6 +15,7 @@ pub mod definitions;
 pub mod effect;
 pub mod entry;
 pub mod fit;
+pub mod flow;
 pub mod hash;
 pub mod ids;
 pub mod limits;
@@ -64,8 +65,8 @@ pub use ids::*;
 pub use machine::Machine;
 pub use outbox::OutboxItem;
 pub use partition::{
-    Counts, InflightDetail, NO_SESSION, OldestInflight, Partition, SessionDetail, SessionInfo, SessionRef,
-    ShareInfo, ShareMemberInfo,
+    Counts, FLOW_SESSION, FlowDetail, InflightDetail, NO_SESSION, OldestInflight, Partition, SessionDetail,
+    SessionInfo, SessionRef, ShareInfo, ShareMemberInfo,
 };
 pub use record::RestoreError;
 pub use retained::{RetainedItem, RetainedLook, RetainedSlice, TopicUsage};

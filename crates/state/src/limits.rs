@@ -110,6 +110,13 @@ pub const CHANGE_RECORDS_MAX: usize = 10_000;
 /// Bytes of text in one change record: 40 MiB for all of them at most.
 pub const CHANGE_RECORD_BYTES_MAX: usize = 4 << 10;
 
+/// Topics that a flow remembers while it awaits retained messages, about 100 bytes each. Of further topics it may get a retained
+/// message twice, or after a newer one.
+pub const FLOW_COVERED_TOPICS_MAX: usize = 2_000_000;
+
+/// Earlier histories that a restored cluster remembers. A table that has only older ones is adopted from the start.
+pub const ANCESTORS_MAX: usize = 16;
+
 const _: () = assert!(IDENTIFIER_SETS_KEPT < IDENTIFIER_SETS_MAX);
 const _: () = assert!(INFLIGHT_MESSAGES_MAX < u16::MAX / 2, "a free packet identifier is always near");
 const _: () = assert!(LIVE_CHUNK_ENTRIES <= 65_536, "an entry's place in its chunk is a u16");

@@ -37,6 +37,7 @@ use crate::wire::Reader;
 mod checkpoint;
 mod explain;
 mod fit;
+mod flow;
 mod invariants;
 mod limits;
 mod publish;
@@ -52,7 +53,7 @@ use will::DisplacedEnd;
 
 pub use share::{ShareInfo, ShareMemberInfo};
 
-pub use explain::{InflightDetail, OldestInflight, SessionDetail};
+pub use explain::{FlowDetail, InflightDetail, OldestInflight, SessionDetail};
 pub use walk::SessionRef;
 
 /// The replicated state of a partition.
@@ -64,6 +65,8 @@ pub struct Partition {
     dirty_limits: bool,
     pub(crate) state: GroupState,
     sessions: Sessions,
+    /// The sessions of flows.
+    flows: BTreeSet<SessionId>,
     filters: TopicTrie<Subscribers>,
     retained: Retained,
     displaced: Displaced,
@@ -82,7 +85,7 @@ pub struct Partition {
     dirty_subscriptions: BTreeSet<(SessionId, TopicFilter)>,
     /// Filters whose route position differs from the checkpoint.
     dirty_routes: BTreeSet<TopicFilter>,
-    /// Keys of ended sessions that the checkpoint still has.
+    /// Keys of records that have ended, and that the checkpoint may still have.
     ended: Vec<Vec<u8>>,
     matched: Vec<publish::Matched>,
 }
@@ -147,6 +150,7 @@ impl Partition {
             dirty_limits: false,
             state: GroupState::default(),
             sessions: Sessions::default(),
+            flows: BTreeSet::new(),
             filters: TopicTrie::new(),
             retained: Retained::default(),
             displaced: Displaced::default(),
@@ -365,6 +369,7 @@ impl Partition {
         // A session that was to end with its connection cannot be prolonged [MQTT-3.14.2-2].
         if let Some(expiry) = expiry
             && session.expiry != SessionExpiry::AtClose
+            && session.flow.is_none()
             && session.owner().is_some()
         {
             let presence = session.presence;
@@ -388,7 +393,11 @@ impl Partition {
     }
 
     fn purge_offline(&mut self, place: Place, client_id: &str, effects: &mut Vec<Effect>) {
-        if self.sessions.by_client(client_id).is_some_and(|session| session.owner().is_some()) {
+        if self
+            .sessions
+            .by_client(client_id)
+            .is_some_and(|session| session.owner().is_some() || session.flow.is_some())
+        {
             return self.state.reply(place, Reply::refused(NO_SESSION), effects);
         }
         self.purge(place, client_id, effects);
@@ -398,7 +407,7 @@ impl Partition {
         if self
             .sessions
             .by_client(client_id)
-            .is_none_or(|session| session.principal.name.as_str() != principal)
+            .is_none_or(|session| session.principal.name.as_str() != principal || session.flow.is_some())
         {
             return self.state.reply(place, Reply::refused(NO_SESSION), effects);
         }
@@ -410,17 +419,34 @@ impl Partition {
             self.state.reply(place, Reply::refused(NO_SESSION), effects);
             return;
         };
-        let id = session.id;
-        if let Some(owner) = session.owner() {
-            let reason = quorate_codec::ReasonCode::ADMINISTRATIVE_ACTION;
-            effects.push(Effect::Close { owner, session: id, reason });
-            let (epoch, client_id) = (session.epoch, session.client_id.clone());
-            let will = self.sessions.take_will(id).map(OwedWill::from);
-            self.will_owed(will.and_then(|will| will.client));
-            self.displaced.insert(epoch, client_id, owner, will);
+        if session.flow.is_some() {
+            return self.state.reply(place, Reply::refused(FLOW_SESSION), effects);
         }
-        self.fire_parted_will(client_id, effects);
+        self.evict(session.id, effects);
+    }
+
+    /// Ends a session at once, with its connection.
+    fn evict(&mut self, id: SessionId, effects: &mut Vec<Effect>) {
+        self.displace(id, effects);
+        if let Some(client_id) = self.sessions.get(id).map(|session| session.client_id.clone()) {
+            self.fire_parted_will(client_id.as_str(), effects);
+        }
         self.end_session(id, DropReason::SessionEnded, effects);
+    }
+
+    /// Has the connection of a session closed on an operator's behalf. The next one waits for that.
+    fn displace(&mut self, id: SessionId, effects: &mut Vec<Effect>) {
+        let Some((session, owner)) =
+            self.sessions.get(id).and_then(|session| Some((session, session.owner()?)))
+        else {
+            return;
+        };
+        let reason = quorate_codec::ReasonCode::ADMINISTRATIVE_ACTION;
+        effects.push(Effect::Close { owner, session: id, reason });
+        let (epoch, client_id) = (session.epoch, session.client_id.clone());
+        let will = self.sessions.take_will(id).map(OwedWill::from);
+        self.will_owed(will.and_then(|will| will.client));
+        self.displaced.insert(epoch, client_id, owner, will);
     }
 
     fn node_down(&mut self, node: NodeId, incarnation: Incarnation, effects: &mut Vec<Effect>) {
@@ -444,6 +470,7 @@ impl Partition {
         if session.stored {
             self.ended.extend(checkpoint::session_keys(&session));
         }
+        self.flows.remove(&id);
         self.share_ended(&session);
         self.totals.online -= u64::from(session.owner().is_some());
         for (filter, subscription) in std::mem::take(&mut session.subscriptions) {
@@ -533,6 +560,11 @@ impl Partition {
             Command::ShareReturn { share, dispatches } => {
                 self.share_return(place, share, &dispatches, effects);
             }
+            Command::SetFlow(session) => self.set_flow(*session, effects),
+            Command::AwaitFlow { client_id, posted } => {
+                self.await_flow(place, client_id.as_str(), posted, effects)
+            }
+            Command::FlowSeeded { session, epoch } => self.flow_seeded(place, session, epoch, effects),
             Command::Backup { backup, step } => self.state.backup(place, backup, step, effects),
             Command::SetLimits { limits, .. } => self.set_limits(limits, effects),
             Command::Connect { .. }
@@ -650,6 +682,9 @@ fn session_info(session: &Session) -> SessionInfo {
 
 /// How a purge is refused when there is nothing to end.
 pub const NO_SESSION: &str = "the client identifier has no session";
+
+/// How the purge of a flow's session is refused.
+pub const FLOW_SESSION: &str = "the session belongs to a flow, and ends only with it";
 
 /// Position of a route that was never announced.
 const NO_ROUTE: StreamSeq = StreamSeq(0);

@@ -79,12 +79,18 @@ pub(crate) mod kind {
     pub(crate) const DEFINITION: u8 = 38;
     /// Revision (control): who changed the definitions.
     pub(crate) const CHANGE: u8 = 39;
+    /// No key (control): the histories from which the cluster was restored.
+    pub(crate) const ANCESTORS: u8 = 40;
     /// Will: it has left and has not arrived everywhere.
     pub(crate) const LEAVING_WILL: u8 = 48;
     /// Client identifier: the will of a connection that the cluster ended.
     pub(crate) const PARTED_WILL: u8 = 49;
     /// No key (every group): what an operator has set in place of the limits that the cluster began with.
     pub(crate) const LIMITS: u8 = 50;
+    /// Session: what makes it a flow's.
+    pub(crate) const FLOW: u8 = 51;
+    /// Session, topic: a flow does not want the retained message of this topic.
+    pub(crate) const FLOW_COVERED: u8 = 52;
 }
 
 /// Builds a key.

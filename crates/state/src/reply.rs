@@ -6,8 +6,10 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::command::{SessionExpiry, SubscribeFilter};
 use crate::effect::{Reply, SubscribeResult};
+use crate::flow::{position, put_position};
 use crate::ids::{
-    ConnId, DeliverySeq, Epoch, Incarnation, NodeId, Owner, SessionId, ShareVersion, StreamSeq,
+    ConnId, DeliverySeq, Epoch, Incarnation, MessagePosition, NodeId, Owner, SessionId, ShareVersion,
+    StreamSeq,
 };
 use crate::wire::{
     DecodeError, Reader, options_byte, own_filter, own_text, put_count, put_optional_u32, put_text,
@@ -27,6 +29,8 @@ const UNSETTLED: u8 = 11;
 const SHARE_JOINED: u8 = 12;
 /// As `CONNECTED`, and wills are owed.
 const CONNECTED_OWING: u8 = 13;
+/// Before either of those, with the position that a flow has acknowledged.
+const OF_FLOW: u8 = 14;
 
 impl Reply {
     /// Writes the reply; its length is not written.
@@ -44,7 +48,12 @@ impl Reply {
                 expiry,
                 version,
                 owes_wills,
+                acknowledged,
             } => {
+                if let Some(position) = acknowledged {
+                    out.put_u8(OF_FLOW);
+                    put_position(out, *position);
+                }
                 out.put_u8(if *owes_wills { CONNECTED_OWING } else { CONNECTED });
                 out.put_u64_le(session.0);
                 out.put_u64_le(epoch.0);
@@ -107,8 +116,16 @@ impl Reply {
         match reader.u8()? {
             REJECTED => Ok(Self::Rejected(reader.reason()?)),
             CONNECT_REFUSED => Ok(Self::ConnectRefused(reader.reason()?)),
-            CONNECTED => Self::read_connected(reader, false),
-            CONNECTED_OWING => Self::read_connected(reader, true),
+            tag @ (CONNECTED | CONNECTED_OWING) => Self::read_connected(reader, tag, None),
+            OF_FLOW => {
+                let (acknowledged, at) = (position(reader)?, reader.at());
+                match reader.u8()? {
+                    tag @ (CONNECTED | CONNECTED_OWING) => {
+                        Self::read_connected(reader, tag, Some(acknowledged))
+                    }
+                    tag => Err(DecodeError::Tag { tag, at }),
+                }
+            }
             SUBSCRIBED => {
                 let mut results = Vec::new();
                 for _ in 0..reader.length()? {
@@ -138,7 +155,11 @@ impl Reply {
         }
     }
 
-    fn read_connected(reader: &mut Reader<'_>, owes_wills: bool) -> Result<Self, DecodeError> {
+    fn read_connected(
+        reader: &mut Reader<'_>,
+        tag: u8,
+        acknowledged: Option<MessagePosition>,
+    ) -> Result<Self, DecodeError> {
         let session = SessionId(reader.u64()?);
         let epoch = Epoch(reader.u64()?);
         let session_present = reader.flag()?;
@@ -163,7 +184,8 @@ impl Reply {
             next_delivery,
             expiry,
             version,
-            owes_wills,
+            owes_wills: tag == CONNECTED_OWING,
+            acknowledged,
         })
     }
 

@@ -16,8 +16,9 @@ use quorate_codec::{QoS, SubscriptionOptions, Text, TopicFilter};
 use crate::command::{Identity, SessionExpiry, SubscribeFilter};
 use crate::deferred::Deferred;
 use crate::drops::Drops;
-use crate::encode::{flag_and_voucher, issuer, put_flag_and_voucher, put_issuer};
+use crate::encode::{POSITIONS, flag_and_voucher, issuer, put_flag_and_voucher, put_issuer};
 use crate::expiry::{SessionTimers, session_end, will_due};
+use crate::flow::Flow;
 use crate::hash::{NumberState, client_hash};
 use crate::identifiers::IdentifierSets;
 use crate::ids::{Epoch, Incarnation, NodeId, Owner, SessionId, Timestamp};
@@ -36,6 +37,7 @@ pub(crate) mod dirty {
     pub(crate) const QUEUE: u8 = 4;
     pub(crate) const IDENTIFIERS: u8 = 8;
     pub(crate) const INBOUND: u8 = 16;
+    pub(crate) const FLOW: u8 = 32;
     pub(crate) const DROPS: u8 = 64;
     pub(crate) const SHARED: u8 = 128;
 }
@@ -76,6 +78,10 @@ pub(crate) struct Session {
     pub(crate) expiry: SessionExpiry,
     /// Made to outlive its connection. A resumed session stays so, even when it now ends with its connection.
     pub(crate) durable: bool,
+    /// Its client is told the position of each message, so they are queued in that order.
+    pub(crate) positions: bool,
+    /// Set if it is a flow's.
+    pub(crate) flow: Option<Box<Flow>>,
     pub(crate) subscriptions: BTreeMap<TopicFilter, Subscription>,
     pub(crate) identifiers: IdentifierSets,
     pub(crate) inflight: Inflight,
@@ -170,7 +176,10 @@ impl Session {
         }
         out.put_u16_le(self.receive_max);
         put_expiry(out, self.expiry);
-        out.put_u8(put_flag_and_voucher(self.durable, self.principal.voucher));
+        out.put_u8(
+            put_flag_and_voucher(self.durable, self.principal.voucher)
+                | if self.positions { POSITIONS } else { 0 },
+        );
         put_issuer(out, &self.principal);
         out.put_u8(match self.will {
             None => 0,
@@ -196,7 +205,7 @@ impl Session {
         };
         let receive_max = reader.u16()?;
         let expiry = expiry(&mut reader)?;
-        let (durable, voucher) = flag_and_voucher(&mut reader)?;
+        let (durable, voucher, positions) = flag_and_voucher(&mut reader)?;
         let issuer = own_text(&issuer(&mut reader, voucher)?);
         let at = reader.at();
         let client = match reader.u8()? {
@@ -218,6 +227,7 @@ impl Session {
         session.receive_max = receive_max;
         session.expiry = expiry;
         session.durable = durable;
+        session.positions = positions;
         session.will = will;
         session.dirty = 0;
         session.stored = true;
@@ -235,6 +245,8 @@ impl Session {
             receive_max: 1,
             expiry: SessionExpiry::AtClose,
             durable: false,
+            positions: false,
+            flow: None,
             subscriptions: BTreeMap::new(),
             identifiers: IdentifierSets::default(),
             inflight: Inflight::default(),

@@ -258,6 +258,7 @@ pub(crate) fn connect(client: &str, conn: u64) -> Command {
         receive_max: 100,
         principal: text("").into(),
         will: None,
+        positions: false,
     }
 }
 

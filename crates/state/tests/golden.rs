@@ -99,6 +99,7 @@ fn commands() -> Vec<Command> {
         receive_max: 20,
         principal,
         will: None,
+        positions: false,
     };
     let (share, version) = (ShareId(4), ShareVersion(6));
     let member = ShareMember { group: GroupId(2), session };
@@ -117,6 +118,7 @@ fn commands() -> Vec<Command> {
             receive_max: 20,
             principal: text("").into(),
             will: Some(Will { delay_s: 30, message: full_message() }),
+            positions: false,
         },
         Command::PublishWill {
             will: WillId(4),
@@ -243,6 +245,7 @@ fn replies() -> Vec<Reply> {
         expiry: SessionExpiry::After(3600),
         version: ShareVersion(3),
         owes_wills: false,
+        acknowledged: None,
     };
     let result = |reason, existed, route| {
         let version = ShareVersion(if existed { 2 } else { 0 });
@@ -282,6 +285,7 @@ fn partition() -> Partition {
         receive_max,
         principal: text("plant").into(),
         will: Some(Will { delay_s: if receive_max == 1 { 0 } else { 9 }, message: plain_message() }),
+        positions: false,
     };
     let publish = Command::Publish { message: full_message(), store_retained: true, fan_out: true };
     let publish_once = Command::PublishOnce {
@@ -336,6 +340,7 @@ fn level_3_commands() -> Vec<Command> {
         receive_max: 20,
         principal: Identity::new(text("plant"), voucher),
         will: None,
+        positions: false,
     };
     vec![
         connect(true, Voucher::Nothing),
@@ -372,6 +377,7 @@ fn connect_by_token(will: Option<Will>) -> Command {
         receive_max: 20,
         principal,
         will,
+        positions: false,
     }
 }
 
@@ -380,7 +386,7 @@ fn define() -> Command {
     let record = ChangeRecord { revision: Revision(1), at_s: 1_800_000_000, who, from, what };
     let key = |kind, name| DefinitionKey { kind: text(kind), name: text(name) };
     let edits = vec![(key("role", "old"), None), (key("user", "bob"), Some(Bytes::from_static(b"{}")))];
-    Command::Define(Box::new(Proposal { record, edits }))
+    Command::Define(Box::new(Proposal { record, edits, flows: Vec::new() }))
 }
 
 /// A partition with other limits than it began with, a deferred message, and the wills of level 3 in all their places: held, of a connection that lost its session, due, on its way, and of a
@@ -395,6 +401,7 @@ fn partition_with_wills() -> Partition {
         receive_max: 1,
         principal: Identity::new(text("plant"), voucher),
         will: Some(Will { delay_s: 0, message: plain_message() }),
+        positions: false,
     };
     let of = |number| (SessionId(number), Epoch(number));
     let closed = |number| {
@@ -453,6 +460,7 @@ fn sharing_partition() -> Partition {
         receive_max: 1,
         principal: text("plant").into(),
         will: None,
+        positions: false,
     };
     let join = |group, window| Command::ShareJoin {
         filter: filter("$share/dock/plant/#"),
@@ -786,4 +794,67 @@ fn message_reference_points_to_the_message_in_the_entry() {
         found.push(Message::decode(&entry.slice(at + 2..at + command.len())).unwrap());
     }
     assert_eq!(found, [plain_message(), full_message()]);
+}
+
+#[test]
+fn flows_and_histories_are_written_and_restore() {
+    use quorate_state::flow::{FlowBacklog, FlowSession, FlowTerms};
+
+    let golden = include_str!("golden/flows-3.hex");
+    let (client_id, backlog) = (text("flow/f"), FlowBacklog { messages_max: Some(9), drops: true });
+    let terms = Some(FlowTerms { filters: vec![filter("t")], retained: true, backlog });
+    let session = FlowSession { client_id: client_id.clone(), terms };
+    let Command::Define(proposal) = define() else { unreachable!() };
+    let applied = vec![
+        Command::SetFlow(Box::new(session.clone())),
+        Command::Connect {
+            client_id: client_id.clone(),
+            owner: owner(),
+            clean_start: false,
+            expiry: SessionExpiry::Never,
+            receive_max: 9,
+            principal: Identity::new(client_id.clone(), Voucher::Flow),
+            positions: true,
+            will: None,
+        },
+        Command::Publish { message: plain_message(), store_retained: false, fan_out: true },
+        Command::Acknowledge {
+            session: SessionId(1),
+            epoch: Epoch(1),
+            packet_ids: vec![PacketId::new(1).unwrap()],
+        },
+        Command::AwaitFlow { client_id: client_id.clone(), posted: StreamSeq(7) },
+    ];
+    let others = [
+        Command::FlowSeeded { session: SessionId(1), epoch: Epoch(1) },
+        Command::Define(Box::new(Proposal {
+            flows: vec![session, FlowSession { client_id, terms: None }],
+            ..*proposal
+        })),
+    ];
+    let mut written = Vec::new();
+    for command in applied.iter().chain(&others) {
+        let mut out = bytes::BytesMut::new();
+        command.encode(&mut out);
+        written.push(hex(&out));
+        assert_eq!(Command::decode(&mut out.freeze()).as_ref(), Ok(command));
+    }
+
+    let mut partition = Partition::new(PartitionConfig::new(GroupId(3)));
+    let (stream, first, confirmed) = (StreamId::Node(NodeId(2), Incarnation(5)), StreamSeq(1), StreamSeq(0));
+    let segments = vec![Segment { stream, first, confirmed, commands: applied }];
+    partition.apply(
+        LogIndex(1),
+        &Batch { stamp: Timestamp(5_000), segments, leader: vec![] }.encode(),
+        &mut Vec::new(),
+    );
+    let mut control = Control::bootstrap(control().config().clone(), &[]).at_level(3);
+    control.end_history(vec![LogIndex(10), LogIndex(20)]);
+    written.extend(records(partition.records().chain(control.records().filter(|(key, _)| key[0] == 40))));
+    check("flows-3.hex", golden, &written);
+    let stored = partition.records().map(|(key, value)| (key.into(), value.into()));
+    assert_eq!(
+        Partition::restore(partition.config().clone(), LogIndex(1), stored).unwrap().hash(),
+        partition.hash()
+    );
 }

@@ -173,6 +173,7 @@ fn connack_tells_what_holds_on_this_connection() {
         session_present: false,
         session_expiry_s: Some(60),
         assigned_client_id: Some(assigned.clone()),
+        user_properties: Vec::new(),
     };
     pair.connection.accept(accept, pair.now);
     let received = pair.received();

@@ -20,3 +20,9 @@ pub const FLOW_CONDITIONS_MAX: usize = 64;
 
 /// Most digits of a number with a fraction or an exponent. A document's parser rounds it to an `f64`, which keeps 15.
 pub const FLOW_FLOAT_DIGITS_MAX: usize = 15;
+
+/// Longest definition, as JSON. A worker gets it in one property of CONNACK, which holds 65,535 bytes.
+pub const FLOW_DOCUMENT_BYTES_MAX: usize = 60 * 1024;
+
+/// Most flows of a cluster. Each is a process on every node, and a label of its metrics.
+pub const FLOWS_MAX: usize = 100;

@@ -17,11 +17,11 @@ fn document(keys: &str) -> Value {
     document
 }
 
-/// The example in the module's documentation.
+/// The example in the manual.
 fn example() -> Value {
-    let lines = include_str!("../definition.rs").split("```").nth(1).unwrap().lines().skip(1);
-    let text: Vec<&str> = lines.map(|line| line.trim_start_matches("//!")).collect();
-    toml::from_str::<Value>(&text.join("\n")).unwrap()["flow"]["readings"].take()
+    let page = include_str!("../../../../docs/operations/flow-reference.md");
+    let (_, rest) = page.split_once("```toml").unwrap();
+    toml::from_str::<Value>(rest.split("```").next().unwrap()).unwrap()["flow"]["readings"].take()
 }
 
 fn problems(document: &Value) -> Vec<String> {

@@ -35,7 +35,7 @@ pub async fn adopt(
 }
 
 /// The last position that the table has of what the ancestors passed on.
-fn shared(stored: &[Progress], ancestors: &[Cut]) -> Position {
+pub fn shared(stored: &[Progress], ancestors: &[Cut]) -> Position {
     let mut inherited = Position::end_of(u64::MAX);
     let written = ancestors.iter().filter_map(|cut| {
         inherited = inherited.min(Position::end_of(cut.index));

@@ -136,7 +136,8 @@ fn flow_stops_at_the_thousandth_dead_letter_in_a_row_however_they_are_batched() 
             }
             assert_eq!((numbers(&model).len(), dead(&model).len()), (rows, stopped_at - rows));
             assert_eq!(writer.confirmed(), at(stopped_at as u64 - 1));
-            writer.resume();
+            assert_eq!(writer.has_stopped(), !waiting.is_empty());
+            writer = self::writer(&model, FIRST);
         }
     }
 }

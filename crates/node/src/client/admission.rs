@@ -12,6 +12,7 @@ use quorate_access::{Applicant, Breach, Identity, Mode, Offer, Refusal, Rights};
 use quorate_codec::{Connect, ProtocolVersion, ReasonCode};
 
 use super::denial::{Attempt, Denial};
+use super::worker::is_worker;
 use super::{Client, Context, Phase};
 use crate::edge::{ClientOutput, ClientRequest};
 
@@ -76,6 +77,9 @@ impl Client {
 
     /// Brings the gate up to date with the definitions, the calendar and the lease.
     pub(super) fn review(&mut self, context: &Context<'_>, out: &mut ClientOutput, now: Duration) {
+        if self.works_flow() {
+            return self.review_worker(context, out, now);
+        }
         let has_ended = self.gate.rights().is_some_and(|rights| rights.until() <= context.wall);
         if (has_ended || self.gate.revision != context.revision)
             && matches!(self.phase, Phase::Requested { .. } | Phase::Open { .. })
@@ -94,6 +98,9 @@ impl Client {
         out: &mut ClientOutput,
         now: Duration,
     ) {
+        if is_worker(&connect) {
+            return self.admit_worker(&connect, Some(proof), context, out);
+        }
         // No mode accepts a failed exchange: `open` refuses every method.
         let has_failed_exchange = proof.is_err() && connect.authentication_method.is_some();
         let mode = context.policy.mode();

@@ -29,6 +29,8 @@ pub enum Principal {
     /// The certificate of the client, whatever user name comes in CONNECT. Without a name in it CONNECT is refused with
     /// Not authorized (0x87) [MQTT-3.1.4-2].
     Certificate(Option<Text>),
+    /// The node itself: the client is a process that it has started to work a flow, and may do nothing else.
+    Node,
 }
 
 impl Client {

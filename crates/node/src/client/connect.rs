@@ -17,9 +17,10 @@ use quorate_state::{Message, Owner, Will};
 use super::claim::Claim;
 use super::limits::CLIENT_ID_BYTES_MAX;
 use super::publish::encode_properties;
-use super::{Client, Context, DurableSession, Phase, Pressure, Principal, own_text, text};
+use super::worker::is_worker;
+use super::{Client, Context, DurableSession, Phase, Pressure, Principal, own_text, positions, text};
 use crate::durable::Durable;
-use crate::edge::{ClientOutput, ClientRequest, ConnectRequest, LocalChange};
+use crate::edge::{ClientOutput, ClientRequest, ConnectRequest, Lineage, LocalChange};
 use crate::system_topics::is_read_only;
 
 impl Client {
@@ -42,7 +43,7 @@ impl Client {
                 return self.refuse_connect(ReasonCode::NOT_AUTHORIZED, out);
             }
             Phase::Opening(Principal::Certificate(name)) => name.as_ref(),
-            Phase::Opening(Principal::UserName)
+            Phase::Opening(Principal::UserName | Principal::Node)
             | Phase::Proving(_)
             | Phase::Requested { .. }
             | Phase::Open { .. }
@@ -50,9 +51,12 @@ impl Client {
         };
         let assigned = self.assigned_client_id(&connect);
         self.gate.claim = Claim::new(&connect, assigned.as_ref().unwrap_or(&connect.client_id), certificate);
-        match context.policy.mode() {
-            Mode::Open => self.request_session(&connect, context, out),
-            Mode::Report | Mode::Enforce => self.log_in(connect, context, out, now),
+        if matches!(self.phase, Phase::Opening(Principal::Node)) {
+            self.admit_worker(&connect, None, context, out);
+        } else if context.policy.mode() == Mode::Open && !is_worker(&connect) {
+            self.request_session(&connect, context, out);
+        } else {
+            self.log_in(connect, context, out, now);
         }
     }
 
@@ -87,18 +91,34 @@ impl Client {
         };
         let assigned = self.assigned_client_id(connect);
         let client_id = assigned.clone().unwrap_or_else(|| own_text(&connect.client_id));
-        self.gate.revision = context.revision;
         self.client_hash = client_hash(client_id.as_str());
-        self.phase = Phase::Requested { assigned };
-        self.needs_lease(context);
-        out.requests.push(ClientRequest::Connect(Box::new(ConnectRequest {
+        let expiry = self.capped(requested_expiry(connect));
+        // Messages of a transient session are in no log.
+        let positions = positions::are_wanted(connect) && expiry != SessionExpiry::AtClose;
+        let inflight_max = if positions { u16::MAX } else { self.config.inflight_max };
+        let request = ConnectRequest {
             will: connect.will.as_ref().map(|will| self.will(will)),
             client_id,
             clean_start: connect.clean_start,
-            expiry: self.capped(requested_expiry(connect)),
-            receive_max: connect.receive_max.map_or(u16::MAX, u16::from).min(self.config.inflight_max),
+            expiry,
+            receive_max: connect.receive_max.map_or(u16::MAX, u16::from).min(inflight_max),
             principal,
-        })));
+            positions,
+        };
+        self.ask_for_session(request, assigned, context, out);
+    }
+
+    pub(super) fn ask_for_session(
+        &mut self,
+        request: ConnectRequest,
+        assigned: Option<Text>,
+        context: &Context<'_>,
+        out: &mut ClientOutput,
+    ) {
+        self.gate.revision = context.revision;
+        self.phase = Phase::Requested { assigned };
+        self.needs_lease(context);
+        out.requests.push(ClientRequest::Connect(Box::new(request)));
     }
 
     /// The will as a message of this client.
@@ -137,7 +157,7 @@ impl Client {
     pub(super) fn connected(
         &mut self,
         session_present: &Durable<bool>,
-        session: DurableSession,
+        (session, lineage): (DurableSession, Option<Box<Lineage>>),
         expiry: SessionExpiry,
         subscriptions: Vec<SubscribeFilter>,
         out: &mut ClientOutput,
@@ -158,6 +178,9 @@ impl Client {
             session_present: *session_present.get(),
             session_expiry_s: Some(seconds_of_expiry(expiry)),
             assigned_client_id: assigned,
+            user_properties: (lineage.iter().map(|lineage| positions::session_property(lineage, session)))
+                .chain(self.worker.iter().map(|worker| worker.definition()))
+                .collect(),
         };
         self.connection.accept(accept, now);
     }

@@ -22,7 +22,7 @@ use quorate_state::effect::DropReason;
 use super::deferred::Deferred;
 use super::limits::OUTPUT_BYTES_MAX;
 use super::queued::{Queued, owned};
-use super::{Client, ClientConfig};
+use super::{Client, ClientConfig, positions};
 use crate::durable::Durable;
 use crate::edge::{ClientOutput, DirectDelivery, DirectMessage, SessionDelivery};
 
@@ -340,14 +340,23 @@ impl Client {
         };
         let sent = match &session.message {
             None => self.connection.release(packet_id),
-            Some(message) => self.connection.deliver(&delivery(
-                message,
-                publish_qos(session.qos, Some(packet_id)),
-                session.dup,
-                session.retain,
-                &session.identifiers,
-                session.expiry_s,
-            )),
+            Some(message) => {
+                let qos = publish_qos(session.qos, Some(packet_id));
+                let plain = delivery(
+                    message,
+                    qos,
+                    session.dup,
+                    session.retain,
+                    &session.identifiers,
+                    session.expiry_s,
+                );
+                let positioned =
+                    session.position.map(|position| positions::prepend(position, plain.forwarded));
+                self.connection.deliver(&Delivery {
+                    forwarded: positioned.as_deref().unwrap_or(plain.forwarded),
+                    ..plain
+                })
+            }
         };
         if sent.is_err() {
             self.outgoing.packet_ids.release(packet_id);

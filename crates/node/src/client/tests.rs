@@ -48,6 +48,7 @@ struct Harness {
     pressure: Pressure,
     incarnation: Incarnation,
     policy: Policy,
+    flows: Flows,
     revision: Revision,
     wall: WallTime,
     /// Marks are answered at once.
@@ -92,6 +93,7 @@ impl Harness {
             pressure: Pressure::None,
             incarnation: OWNER.incarnation,
             policy: Policy::default(),
+            flows: Flows::new(),
             revision: Revision(0),
             wall: WallTime(1_800_000_000),
             peers_answer: true,
@@ -141,6 +143,7 @@ impl Harness {
             intake: self.intake,
             pressure: self.pressure,
             policy: &self.policy,
+            flows: &self.flows,
             revision: self.revision,
             wall: self.wall,
         };
@@ -282,6 +285,7 @@ fn connected(present: bool, expiry: SessionExpiry, subscriptions: Vec<SubscribeF
         epoch: Epoch(1),
         expiry,
         subscriptions,
+        lineage: None,
     }
 }
 
@@ -351,6 +355,7 @@ fn session_delivery(packet_id: u16, payload: &str) -> SessionDelivery {
         identifiers: vec![],
         expiry_s: None,
         message: Some(message("t", ONE, payload)),
+        position: None,
     }
 }
 

@@ -8,7 +8,7 @@
 use core::time::Duration;
 use std::sync::Arc;
 
-use quorate_codec::{PacketId, ReasonCode, TopicFilter};
+use quorate_codec::{PacketId, ReasonCode, RetainHandling, TopicFilter};
 use quorate_state::command::{Command, RouteTarget, SessionExpiry, SubscribeFilter};
 use quorate_state::hash::{client_hash, partition_of_client};
 use quorate_state::{
@@ -21,7 +21,9 @@ use super::connection::{Connection, Held, LocalRoute, Pending, Waiting};
 use super::operate::OperationNumber;
 use crate::action::Action;
 use crate::durable::Durable;
-use crate::edge::{ClientEvent, ClientRequest, ConnectRequest, DirectMessage, PublishNumber, PublishOutcome};
+use crate::edge::{
+    ClientEvent, ClientRequest, ConnectRequest, DirectMessage, Lineage, PublishNumber, PublishOutcome,
+};
 use crate::peer::PeerMessage;
 
 /// What a command in this node's streams was for.
@@ -47,6 +49,8 @@ pub(super) enum Op {
     Operation(OperationNumber),
     /// A change of the definitions.
     Define(super::definitions::Proposed),
+    /// The routes of a flow were asked for.
+    AwaitFlow(super::flows::Settling),
     /// The answer changes nothing here.
     Quiet,
 }
@@ -182,12 +186,21 @@ impl Node {
             self.client(conn, ClientEvent::Refused(ReasonCode::SERVER_UNAVAILABLE));
             return;
         }
-        let ConnectRequest { client_id, clean_start, expiry, receive_max, mut principal, will } = request;
+        let ConnectRequest { client_id, clean_start, expiry, receive_max, mut principal, positions, will } =
+            request;
+        let is_flow = principal.voucher == Voucher::Flow;
+        if is_flow && self.is_worked(client_id.as_str()) {
+            return self.client(conn, ClientEvent::Refused(ReasonCode::CLIENT_IDENTIFIER_NOT_VALID));
+        }
         if !self.orders_wills() {
             principal.voucher = Voucher::Unsaid;
         }
         let group = partition_of_client(client_id.as_str(), self.config.cluster.partitions);
+        let lineage = if positions { self.lineage(group).map(Box::new) } else { None };
+        let positions = lineage.is_some();
         let connection = Connection {
+            lineage,
+            is_flow,
             group,
             client: client_hash(client_id.as_str()),
             held: None,
@@ -202,8 +215,16 @@ impl Node {
         };
         self.connections.all.insert(conn, connection);
         let owner = Owner { node: self.id, incarnation: self.incarnation, conn };
-        let command =
-            Command::Connect { client_id, owner, clean_start, expiry, receive_max, principal, will };
+        let command = Command::Connect {
+            client_id,
+            owner,
+            clean_start,
+            expiry,
+            receive_max,
+            principal,
+            positions,
+            will,
+        };
         self.push(group, &command, Op::Connect(conn));
     }
 
@@ -255,6 +276,7 @@ impl Node {
             Op::Join(disk) => self.join_done(disk, reply),
             Op::Operation(number) => self.operated(number, reply),
             Op::Define(proposed) => self.defined(proposed, reply),
+            Op::AwaitFlow(settling) => self.flow_answered(group, settling, reply),
             Op::Quiet => {}
         }
     }
@@ -292,6 +314,7 @@ impl Node {
                 expiry,
                 version,
                 owes_wills,
+                acknowledged,
             }) => {
                 // A durable session that is resumed to end with this connection stays the partition's until then.
                 let durable = session_present || expiry != SessionExpiry::AtClose;
@@ -303,6 +326,8 @@ impl Node {
                     return;
                 };
                 connection.held = Some(held);
+                let lineage = connection.lineage.take().filter(|_| durable);
+                connection.lineage = lineage.map(|lineage| Box::new(Lineage { acknowledged, ..*lineage }));
                 // Deliveries may have come before this answer: they count already.
                 connection.next_delivery = connection.next_delivery.max(next_delivery);
                 let session_present = proof.map(|()| session_present);
@@ -405,7 +430,11 @@ impl Node {
         let Some(held) = connection.held.clone() else { return };
         connection.open = true;
         let early = std::mem::take(&mut connection.early);
-        let group = connection.group;
+        let (group, lineage) = (connection.group, connection.lineage.take());
+        let awaits_retained = |subscription: &&SubscribeFilter| {
+            connection.is_flow && subscription.options.retain_handling == RetainHandling::Always
+        };
+        let seeds: Vec<SubscribeFilter> = subscriptions.iter().filter(awaits_retained).cloned().collect();
         for subscription in &subscriptions {
             self.add_local_route(conn, subscription);
         }
@@ -419,10 +448,15 @@ impl Node {
                 epoch: held.epoch,
                 expiry,
                 subscriptions,
+                lineage,
             },
         );
         for delivery in early {
             self.client(conn, ClientEvent::Deliver(delivery));
+        }
+        if !seeds.is_empty() {
+            // As if the worker had subscribed again. It never does, so nobody takes the answer for a SUBACK.
+            self.subscribe(conn, PacketId::new(1).expect("1 is not 0"), seeds);
         }
     }
 
@@ -619,9 +653,9 @@ fn wanted_retained(filters: Vec<SubscribeFilter>, existed: &[bool]) -> Vec<Subsc
         .zip(existed)
         .filter(|(subscription, existed)| match subscription.options.retain_handling {
             _ if subscription.filter.is_shared() => false,
-            quorate_codec::RetainHandling::Always => true,
-            quorate_codec::RetainHandling::IfNew => !**existed,
-            quorate_codec::RetainHandling::Never => false,
+            RetainHandling::Always => true,
+            RetainHandling::IfNew => !**existed,
+            RetainHandling::Never => false,
         })
         .map(|(subscription, _)| subscription)
         .collect()

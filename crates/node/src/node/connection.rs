@@ -18,7 +18,7 @@ use super::parts::Parts;
 use super::shares::Joining;
 use super::subscribes::Subscribes;
 use crate::durable::Durable;
-use crate::edge::SessionDelivery;
+use crate::edge::{Lineage, SessionDelivery};
 
 /// What a connection got from its home partition.
 #[derive(Clone, Debug)]
@@ -71,6 +71,10 @@ pub(super) struct Connection {
     pub(super) filters: BTreeMap<TopicFilter, RouteTarget>,
     /// Messages of QoS 1 and 2 that the client takes without acknowledging.
     pub(super) receive_max: u16,
+    /// Set if its messages come with their positions; taken when it opens.
+    pub(super) lineage: Option<Box<Lineage>>,
+    /// It is a flow's worker.
+    pub(super) is_flow: bool,
     /// Told to close; nothing more is sent to it.
     pub(super) closing: bool,
 }

@@ -52,6 +52,7 @@ impl Node {
             dup: deliver.dup,
             identifiers,
             expiry_s: deliver.expiry_s,
+            position: (deliver.tells_position && !deliver.received).then(|| deliver.message.position()),
             message,
         };
         let bytes = delivery.message.as_ref().map_or(0, |message| message.payload.len()) + 64;

@@ -54,6 +54,9 @@ pub enum Operation {
     },
     /// Changes the definitions. Answered when every node that holds a lease has the change.
     Define(Proposal),
+    /// Changes nothing. Answered when the session of a flow, by its client identifier, is as the definitions on this node say, and
+    /// every node that holds a lease routes its topics.
+    SettleFlow(Text),
     /// A step of a backup in one group.
     Backup {
         /// Group.
@@ -103,7 +106,7 @@ impl Node {
             Operation::Backup { .. } => Some(("backups need", BACKUP_LEVEL)),
             Operation::Remove { .. } => Some(("removal needs", MEMBERSHIP_LEVEL)),
             Operation::SetLimits { .. } => Some(("other limits need", LIMITS_LEVEL)),
-            Operation::Define(_) | Operation::PurgeOwned { .. } => {
+            Operation::Define(_) | Operation::SettleFlow(_) | Operation::PurgeOwned { .. } => {
                 Some(("definitions need", DEFINITIONS_LEVEL))
             }
             _ => None,
@@ -114,6 +117,7 @@ impl Node {
         }
         let (group, command) = match operation {
             Operation::Define(proposal) => return self.define(number, proposal),
+            Operation::SettleFlow(client_id) => return self.settle_flow(number, client_id),
             Operation::Backup { group, backup, step } => (group, Command::Backup { backup, step }),
             Operation::SetDuty { node, duty } => (CONTROL, Command::NodeDuty { node, duty }),
             Operation::Remove { node, removal } => (CONTROL, Command::NodeRemove { node, removal }),

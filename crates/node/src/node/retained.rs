@@ -250,6 +250,7 @@ impl Node {
         self.give_retained(conn, group, found, now);
         if self.retained.readers.get_mut(&conn).is_some_and(Reads::take_end) {
             self.resume_live(conn);
+            self.flow_seeded(conn);
             self.client(conn, ClientEvent::RetainedEnded);
         }
         self.retained_goes_on(conn, now);
@@ -274,14 +275,14 @@ impl Node {
     fn give_retained(&mut self, conn: ConnId, group: GroupId, found: RetainedFound, now: Duration) {
         let Some(reads) = self.retained.readers.get_mut(&conn) else { return };
         let Some(connection) = self.connections.all.get(&conn) else { return };
-        let (home, held) = (connection.group, connection.held.clone());
+        let (home, held, is_flow) = (connection.group, connection.held.clone(), connection.is_flow);
         let mut durable = Vec::new();
         let mut direct = false;
         for (subscription, RetainedMessage { body, expiry_s, .. }) in reads.answered(group, found) {
             let (Some(held), Ok(mut message)) = (&held, Message::decode(&body)) else { continue };
             let qos = message.qos.min(subscription.options.qos);
             let identifier = subscription.identifier;
-            if held.durable && qos > QoS::AtMostOnce {
+            if is_flow || (held.durable && qos > QoS::AtMostOnce) {
                 message.expiry_s = expiry_s;
                 durable.push((qos, identifier, message));
             } else {

@@ -20,6 +20,8 @@ pub fn rights_of(
     let holder = match identity.voucher {
         Voucher::Unsaid | Voucher::Nothing if identity.name.as_str().is_empty() => Holder::Anonymous,
         Voucher::Unsaid | Voucher::Nothing | Voucher::Password => Holder::Password(name(&identity.name)?),
+        // Its definition gives a flow its topics; no rule does.
+        Voucher::Flow => return Err(Refusal::Credential),
         Voucher::Certificate => Holder::Certificate(name(&identity.name)?),
         Voucher::Token => Holder::Token { subject: name(&identity.name)?, issuer: name(&identity.issuer)? },
     };

@@ -403,6 +403,7 @@ impl World {
             receive_max: 10,
             principal: Identity::new(text(""), Voucher::Nothing),
             will: None,
+            positions: false,
         };
         self.request(node, conn, ClientRequest::Connect(Box::new(connect)));
     }
@@ -679,6 +680,7 @@ fn deliveries_for_a_connection_of_an_earlier_incarnation_reach_nobody() {
         identifiers: Vec::new(),
         expiry_s: None,
         message: Some(message),
+        position: None,
     };
     let items = vec![(ConnId(7), quorate_state::SessionId(1), delivery)];
     let deliver = PeerMessage::Deliver { group, incarnation: Incarnation(0), items };

@@ -1,6 +1,6 @@
 //! The definitions as this node reads them.
 //!
-//! Owns: the stored documents, their meaning as a [`Policy`] and as admin tokens, and the change records.
+//! Owns: the stored documents, their meaning as a [`Policy`], as admin tokens and as flows, and the change records.
 //! Does not: validate or propose a change; see `admin::definitions`.
 //! Invariants: the policy is that of all documents or, if one cannot be read, one that admits nobody: skipping a document could
 //! skip a deny rule or a ban. The mode stays as stored, and is `enforce` if it cannot be read. Admin tokens that can be read go on
@@ -15,11 +15,14 @@ use ipnet::IpNet;
 use quorate_access::{Ban, BanTarget, Changes, Mode, Policy, WallTime};
 use quorate_api::definitions::Problem;
 use quorate_codec::Text;
+use quorate_flow::definition::Flow;
+use quorate_node::client::Flows;
 use quorate_state::definitions::{ChangeRecord, DefinitionKey, DefinitionsUpdate, Edit, Revision};
 use quorate_state::limits::CHANGE_RECORDS_MAX;
 use serde_json::Value;
 
 use crate::access::admin_tokens::AdminTokens;
+use crate::access::documents::flow::FlowDefinition;
 use crate::access::documents::{Meaning, Meanings, problems};
 
 /// The definitions as this node reads them.
@@ -31,6 +34,10 @@ pub struct Definitions {
     pub policy: Policy,
     /// Who may do what on the admin listener.
     pub admin_tokens: AdminTokens,
+    /// The flows, by name.
+    pub flows: BTreeMap<String, Flow>,
+    /// The same flows, as the connections of their workers need them.
+    pub flow_entries: Flows,
     /// They share their storage with control.
     documents: BTreeMap<DefinitionKey, Bytes>,
     /// Oldest first.
@@ -96,7 +103,19 @@ impl Definitions {
         for (name, token) in meanings.tokens {
             self.admin_tokens.set(name, token);
         }
+        self.set_flows(meanings.flows);
         Some(())
+    }
+
+    fn set_flows(&mut self, flows: Vec<(String, Option<Box<FlowDefinition>>)>) {
+        for (name, definition) in flows {
+            self.flows.remove(&name);
+            self.flow_entries.remove(name.as_str());
+            if let Some(FlowDefinition { flow, entry, .. }) = definition.map(|definition| *definition) {
+                self.flow_entries.insert(name.as_str().into(), entry);
+                self.flows.insert(name, flow);
+            }
+        }
     }
 
     fn read_all(&mut self) {
@@ -107,6 +126,8 @@ impl Definitions {
         for (name, token) in meanings.tokens {
             self.admin_tokens.set(name, token);
         }
+        (self.flows, self.flow_entries) = Default::default();
+        self.set_flows(meanings.flows);
         self.policy = Policy::default();
         if unreadable.is_empty() {
             let misfits = self.policy.apply(meanings.policy).err().unwrap_or_default();

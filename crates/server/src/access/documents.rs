@@ -6,6 +6,7 @@
 //! document reads back as the meaning that it was written from. A shown document has no hash, and writing it back changes nothing.
 
 pub mod fields;
+pub mod flow;
 pub mod problems;
 mod role;
 pub mod subject;
@@ -29,6 +30,7 @@ use serde_json::{Value, json};
 
 use crate::access::admin_tokens::{AdminToken, TokenProblem};
 use crate::access::documents::fields::{Fields, Flaw, Read, moment, object, strings, text, word};
+use crate::access::documents::flow::FlowDefinition;
 use crate::access::documents::subject::Subject;
 use crate::access::issuers;
 
@@ -53,6 +55,8 @@ pub enum Meaning {
     Issuer(Name, Option<(Issuer, Value)>),
     /// A token for the admin listener.
     Token(Name, Option<AdminToken>),
+    /// A flow.
+    Flow(String, Option<Box<FlowDefinition>>),
 }
 
 /// What a written document may refer to.
@@ -90,6 +94,10 @@ impl Meaning {
                 let token = document.map(|new| token(&name, new, stored)).transpose()?;
                 Meaning::Token(name, token)
             }
+            Subject::Flow(name) => {
+                let flow = document.map(|new| flow::read(&name, new, stored)).transpose()?;
+                Meaning::Flow(name, flow.map(Box::new))
+            }
         })
     }
 
@@ -123,6 +131,7 @@ impl Meaning {
             }),
             Meaning::Issuer(_, issuer) => issuer.as_ref().map(|(_, document)| document.clone()),
             Meaning::Token(_, token) => token.as_ref().map(AdminToken::stored),
+            Meaning::Flow(_, flow) => flow.as_ref().map(|flow| flow.document.clone()),
         }
     }
 
@@ -136,18 +145,21 @@ impl Meaning {
             | Meaning::Grant(..)
             | Meaning::Topic(..)
             | Meaning::Ban(..)
+            | Meaning::Flow(..)
             | Meaning::Issuer(..) => self.stored(),
         }
     }
 }
 
-/// Meanings, sorted into what the policy and the admin tokens take.
+/// Meanings, sorted into what the policy, the admin tokens and the flows take.
 #[derive(Default)]
 pub struct Meanings {
     /// For the policy.
     pub policy: Changes,
     /// For the admin tokens.
     pub tokens: Vec<(Name, Option<AdminToken>)>,
+    /// For the flows.
+    pub flows: Vec<(String, Option<Box<FlowDefinition>>)>,
 }
 
 impl Meanings {
@@ -181,6 +193,7 @@ impl Meanings {
                 policy.issuers.extend([(name, issuer.map(|(issuer, _)| issuer))])
             }
             Meaning::Token(name, token) => self.tokens.push((name, token)),
+            Meaning::Flow(name, flow) => self.flows.push((name, flow)),
         }
     }
 }

@@ -5,6 +5,7 @@
 
 mod author;
 pub mod change;
+pub mod flows;
 pub mod limits;
 pub mod passwords;
 pub mod plan;

@@ -12,8 +12,8 @@ use quorate_node::node::{GroupStatus, NodeStatus};
 use quorate_state::control::NodeStatus as Membership;
 use quorate_state::partition::Counts;
 
-use crate::admin::health;
 use crate::admin::state::AdminState;
+use crate::admin::{flows, health};
 use crate::inbox::question::Question;
 use crate::status::metrics::Text;
 use crate::status::metrics::catalog::{self, Metric};
@@ -36,6 +36,7 @@ pub async fn metrics(State(state): State<AdminState>) -> Response {
         group_figures(&mut text, &status);
         session_figures(&mut text, &status);
     }
+    flows::metrics::render(&state, &mut text).await;
     let process = state.process.clone();
     let read = tokio::task::spawn_blocking(move || {
         let mut text = Text::default();

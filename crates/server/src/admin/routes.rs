@@ -14,9 +14,9 @@ use crate::admin::error::{no_such_method, no_such_path};
 use crate::admin::guard::{self, Guard};
 use crate::admin::state::AdminState;
 use crate::admin::{
-    backup, cluster, dashboard, definitions, duty, events, figures, health, limits, listeners, membership,
-    metrics_text, operate, policy, queues, retained, sessions, shares, subscriptions, tokens, topic_route,
-    trace, usage, users, why,
+    backup, cluster, dashboard, definitions, duty, events, figures, flows, health, limits, listeners,
+    membership, metrics_text, operate, policy, queues, retained, sessions, shares, subscriptions, tokens,
+    topic_route, trace, usage, users, why,
 };
 use crate::limits::ADMIN_BODY_BYTES_MAX;
 
@@ -118,6 +118,11 @@ routes! {
     post "/v1/users/{name}/rotate" => users::rotate,
     get "/v1/policy/report" => policy::report::report,
     post "/v1/policy/test" => policy::question::test,
+    get "/v1/flows" => flows::list,
+    get "/v1/flows/{name}" => flows::show,
+    delete "/v1/flows/{name}" => flows::remove,
+    post "/v1/flows/{name}/pause" => flows::pause,
+    post "/v1/flows/{name}/resume" => flows::resume,
     post "/v1/tokens" => tokens::add,
     get "/v1/whoami" => tokens::whoami,
     get "/v1/openapi.json" => openapi,

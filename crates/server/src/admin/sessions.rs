@@ -16,7 +16,7 @@ use quorate_api::{
 use quorate_codec::Text;
 use quorate_node::node::{NodeStatus, Operation, SessionView};
 use quorate_node::routing::home_partition;
-use quorate_state::{GroupId, NO_SESSION, NodeId};
+use quorate_state::{FLOW_SESSION, GroupId, NO_SESSION, NodeId};
 use serde::Deserialize;
 
 use crate::admin::error::{ApiError, ApiJson, ApiPath, ApiQuery};
@@ -144,7 +144,7 @@ pub async fn operate_all(admin: &AdminState, operations: Vec<Operation>) -> Resu
     for outcome in each {
         match outcome {
             Ok(()) => done += 1,
-            Err(OperationError::Refused(why)) if why == NO_SESSION => {}
+            Err(OperationError::Refused(why)) if why == NO_SESSION || why == FLOW_SESSION => {}
             Err(error) => return Err(not_done(error)),
         }
     }
@@ -337,6 +337,9 @@ pub async fn operate(admin: &AdminState, operation: Operation, group: GroupId) -
     match admin.operations.carry_out(&admin.inbox, operation).await {
         Ok(()) => Ok(true),
         Err(OperationError::Refused(why)) if why == NO_SESSION => Ok(false),
+        Err(OperationError::Refused(why)) if why == FLOW_SESSION => {
+            Err(ApiError::conflict("flow_session", why, "`quorate flow remove NAME` removes a flow"))
+        }
         Err(OperationError::Refused(why)) => Err(ApiError::conflict(
             "operation_refused",
             format!("group {group} refused the operation: {why}"),

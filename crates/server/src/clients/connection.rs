@@ -20,7 +20,9 @@ use bytes::BytesMut;
 use quorate_access::Identity;
 use quorate_codec::{ReasonCode, announced_len};
 use quorate_config::PrincipalSource;
-use quorate_node::client::{Attempt, Client, ClientConfig, CloseCause, Pressure, Reading, Timer, Verdict};
+use quorate_node::client::{
+    Attempt, Client, ClientConfig, CloseCause, Pressure, Principal, Reading, Timer, Verdict,
+};
 use quorate_node::edge::{ClientEvent, ClientOutput, ClientRequest, DirectDelivery};
 use tokio::time::{Instant, Sleep, timeout};
 
@@ -61,8 +63,8 @@ const NEAR: Duration = Duration::from_millis(1);
 pub struct Arrival {
     /// Where it comes from.
     pub origin: Origin,
-    /// Where its principal comes from.
-    pub principal: PrincipalSource,
+    /// Where its principal comes from; `None` for a process of the node itself.
+    pub principal: Option<PrincipalSource>,
     /// The revocation lists of its listener.
     pub revocations: Revocations,
     /// Its place among those that have not sent their CONNECT; given back when they have.
@@ -83,9 +85,12 @@ pub async fn serve(
     let config = shared.for_its_level(config);
     let (owner, mailbox) = shared.open();
     let (accepted_at, address) = (arrival.accepted_at, arrival.origin.address);
-    let client = Client::new(owner, config, accepted_at)
-        .from_address(address.map(|address| address.ip()))
-        .acting_for(principal(arrival.principal, arrival.origin.certificate.as_ref()));
+    let client =
+        Client::new(owner, config, accepted_at).from_address(address.map(|address| address.ip())).acting_for(
+            arrival
+                .principal
+                .map_or(Principal::Node, |source| principal(source, arrival.origin.certificate.as_ref())),
+        );
     shared.metrics.connections_accepted.add(1);
     figures.connections.up();
     let mut task = ConnectionTask {
@@ -119,6 +124,13 @@ pub async fn serve(
     }
     shared.router.mailboxes.close(owner.conn);
     figures.connections.down();
+    if let Some(client_id) = task.client.client_id().filter(|_| task.client.works_flow()) {
+        shared.diagnostics.flows.left(client_id, owner.conn, shared.clock.now());
+        if !task.accepted {
+            // A standby asks for the session every second, which is no news.
+            return shared.metrics.connections_closed.add(1);
+        }
+    }
     let stopping = shared.drain.departure.borrow().is_stop();
     task.denied = task.denied.take().filter(|_| follows_denial(task.client.close_cause(), task.accepted));
     let cause = match task.denied {
@@ -580,7 +592,15 @@ impl ConnectionTask {
         if !self.out.denials.is_empty() {
             self.note_denials();
         }
-        let traffic = self.client.take_traffic();
+        for report in self.out.flow_reports.drain(..) {
+            let (client_id, conn) = (self.client.client_id().unwrap_or_default(), self.client.owner().conn);
+            self.shared.diagnostics.flows.report(client_id, conn, &report, self.shared.clock.now());
+        }
+        let mut traffic = self.client.take_traffic();
+        if self.client.works_flow() {
+            // Its reports are no messages.
+            (traffic.publishes_in, traffic.publish_bytes_in) = (0, 0);
+        }
         if traffic.publishes_in > 0 {
             self.mailbox.published(traffic.publishes_in, traffic.publish_bytes_in);
         }

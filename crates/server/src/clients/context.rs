@@ -88,6 +88,7 @@ impl ClientContext {
             intake,
             pressure,
             policy: &definitions.policy,
+            flows: &definitions.flow_entries,
             revision: definitions.revision,
             wall: crate::access::wall_time(),
         };

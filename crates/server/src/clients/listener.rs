@@ -7,6 +7,7 @@
 //! Limits: `ListenerLimits`, kept by the gate; `TLS_LOOK_EVERY`.
 
 use std::io;
+use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -52,6 +53,8 @@ pub struct Listener {
     revocations: Revocations,
     gate: Arc<Gate>,
     state: Arc<ListenerState>,
+    /// Only processes of the node's own user can connect, and only to work flows.
+    is_for_workers: bool,
 }
 
 /// What others may know of a listener.
@@ -163,7 +166,24 @@ impl Listener {
             connections_max: AtomicUsize::new(settings.limits.connections_max),
             gate: gate.clone(),
         });
-        Ok(Listener { settings, socket, tls, revocations: Revocations::default(), gate, state })
+        Ok(Listener {
+            settings,
+            socket,
+            tls,
+            revocations: Revocations::default(),
+            gate,
+            state,
+            is_for_workers: false,
+        })
+    }
+
+    /// The Unix socket on which the node's own processes work flows. No configuration names it.
+    pub fn bind_for_workers(path: PathBuf) -> Result<Listener, ListenerError> {
+        let plain = ListenerSettings::plain(ListenerKind::Tcp, Bind::Path(path));
+        // No configured listener can have this name.
+        let settings = ListenerSettings { name: "(flows)".to_owned(), socket_mode: 0o600, ..plain };
+        let handshakes = Arc::new(Semaphore::new(settings.limits.handshakes_max));
+        Ok(Listener { is_for_workers: true, ..Listener::bind(settings, handshakes)? })
     }
 
     /// What others may know of it.
@@ -396,7 +416,7 @@ impl Listener {
                 }
                 let arrival = Box::new(Arrival {
                     origin,
-                    principal: self.settings.principal,
+                    principal: (!self.is_for_workers).then_some(self.settings.principal),
                     revocations: self.revocations.clone(),
                     pass: Some(pass),
                     accepted_at: now,

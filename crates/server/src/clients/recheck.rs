@@ -38,13 +38,13 @@ pub async fn wake_all(shared: &ClientContext) {
 async fn follow_changes(shared: &ClientContext) {
     let mut changed = shared.access.changed.subscribe();
     loop {
-        let (mode, revision) = {
+        let (mode, revision, has_flows) = {
             let definitions = shared.access.definitions.read();
-            (definitions.policy.mode(), definitions.revision)
+            (definitions.policy.mode(), definitions.revision, !definitions.flows.is_empty())
         };
         shared.metrics.access.set_mode(mode.as_str());
         shared.metrics.access.revision.set(revision.0);
-        if mode != Mode::Open {
+        if mode != Mode::Open || has_flows {
             wake_all(shared).await;
             let connections = u32::try_from(shared.metrics.connections()).unwrap_or(u32::MAX);
             sleep(RECHECK_PAUSE_EACH.saturating_mul(connections)).await;

@@ -25,7 +25,7 @@ use crate::inquiry::message::{
     Answer, ConnectionFound, ConnectionWanted, Inquiry, Rows, SessionHolder, SessionsWanted,
     SubscriptionFound, SubscriptionPlace, SubscriptionTerms, SubscriptionsWanted, order_of,
 };
-use crate::inquiry::{session, usage, users, walk};
+use crate::inquiry::{flows, session, usage, users, walk};
 use crate::limits::{ADMIN_NAMES_BYTES_MAX, ADMIN_TOP_MAX, AGES_TIME};
 
 /// Group and log index.
@@ -118,6 +118,7 @@ async fn try_answer(context: &InquiryContext, inquiry: Inquiry) -> Result<Answer
             )
         }
         Inquiry::TokenSecrets => Answer::TokenSecrets(context.access.issuers.secrets.held()),
+        Inquiry::Flows => Answer::Flows(flows::seen(context).await?),
         Inquiry::Refusals => Answer::Refusals(context.access.refusals.report()),
         Inquiry::LastUses { user } => Answer::LastUses(users::last_uses(context, &user)),
         Inquiry::SessionsOf { groups, principals, after, max } => {

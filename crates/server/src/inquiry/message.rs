@@ -2,8 +2,9 @@
 //!
 //! Invariants: the names of variants and fields are part of the peer protocol.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_api::flows::FlowBacklog;
 use quorate_api::usage::Publisher;
 use quorate_api::{
     QueueLength, RetainedMessage, RetainedSummary, SessionExplanation, SessionSummary, SlowConsumer,
@@ -13,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::access::refusals::Report;
 use crate::status::disconnects::EndSeen;
+use crate::status::flows::Heard;
 
 /// What is asked of a node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -139,6 +141,8 @@ pub enum Inquiry {
     },
     /// Which of the issuers' shared secrets the node asked holds.
     TokenSecrets,
+    /// What the node asked knows of flows.
+    Flows,
     /// What the node asked has refused, or would have.
     Refusals,
     /// When a user's credentials last proved a login on the node asked.
@@ -244,6 +248,8 @@ pub enum Answer {
     Closed(bool),
     /// To [`Inquiry::TokenSecrets`]: their fingerprints.
     TokenSecrets(Vec<String>),
+    /// To [`Inquiry::Flows`].
+    Flows(FlowsSeen),
     /// To [`Inquiry::Refusals`].
     Refusals(Report),
     /// To [`Inquiry::LastUses`]: the id of each credential that was used, and the time in seconds since 1970.
@@ -293,6 +299,28 @@ pub struct SubscriptionTerms {
     pub retain_handling: Option<u8>,
     /// Subscription identifier.
     pub identifier: Option<u32>,
+}
+
+/// What a node knows of flows.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct FlowsSeen {
+    /// For each flow whose partition it leads, the session; `None` if the partition has none.
+    pub sessions: BTreeMap<String, Option<FlowSession>>,
+    /// What workers have told it.
+    pub heard: BTreeMap<String, Heard>,
+}
+
+/// A flow's session.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct FlowSession {
+    /// The last entry that the replica has applied.
+    pub applied: u64,
+    /// The node of its worker's connection.
+    pub worker_at: Option<u64>,
+    /// Whether it has subscriptions. Without any, its backlog only shrinks.
+    pub is_subscribed: bool,
+    /// What waits for it.
+    pub backlog: FlowBacklog,
 }
 
 /// Who holds a session.

@@ -64,7 +64,8 @@ fn explanation(
 /// Adds the rule that decides about each subscription. A session does not store the roles that a token claimed, so its holder
 /// counts with all roles of the issuer.
 fn decide(policy: &Policy, detail: &SessionDetail, shown: &mut [SubscriptionState]) {
-    if policy.mode() == Mode::Open {
+    // No rule decides about a flow: its definition gives it its topics.
+    if policy.mode() == Mode::Open || detail.flow.is_some() {
         return;
     }
     let rights = rights_of(policy, &detail.info.identity, detail.info.client_id.as_str(), wall_time());

@@ -39,6 +39,7 @@ use crate::process::clock::Clock;
 use crate::process::logging::LogLevel;
 use crate::serve::boot::{Booted, boot};
 use crate::serve::error::StartError;
+use crate::serve::flow_workers::FlowWorkers;
 use crate::serve::sockets::{Addresses, advertised};
 use crate::serve::threads::{Storage, Threads};
 use crate::serve::wiring::Wiring;
@@ -51,7 +52,9 @@ use crate::status::opentelemetry::otlp::Span;
 use crate::watch::context::WatchContext;
 use crate::watch::data_dir::{self, FolderWatch};
 use crate::watch::health::Health;
-use crate::watch::{admission, disk_space, key_sets, sampler, split_cluster, sys_topics, token_secrets};
+use crate::watch::{
+    admission, disk_space, flows, key_sets, sampler, split_cluster, sys_topics, token_secrets,
+};
 use crate::worker::drain::{Departure, DepartureCause};
 
 /// Where the settings of a node come from.
@@ -147,16 +150,19 @@ impl Daemon {
         let routes = routes::router(state, booted.guard.clone());
         let admin = runtime.spawn(http::listen(sockets.admin, routes, booted.guard.certificate()));
         watches.extend(file_watches);
-        watches.extend(start_watches(config, &booted, &watched, source.log, runtime));
+        watches.extend(start_watches(config, &booted, &watched, source.log.clone(), runtime));
 
         let (telemetry, spans) = Telemetry::new(&config.telemetry, wiring.clock, &wiring.metrics).unzip();
         let exporter = spans.and_then(|spans| start_exporter(config, &booted, spans, runtime));
         let clients = Arc::new(wiring.clients(booted.budget, telemetry));
         watches.push(runtime.spawn(recheck::run(clients.clone())));
+        let (data_dir, log_format) = (config.node.data_dir.clone(), config.log.format);
+        let workers = FlowWorkers { clients: clients.clone(), data_dir, log: source.log, log_format };
         let listeners = sockets
             .clients
             .into_iter()
             .map(|listener| runtime.spawn(listener.run(clients.clone())))
+            .chain([runtime.spawn(workers.run())])
             .collect();
         Ok(Daemon {
             runtime: runtime.clone(),
@@ -364,6 +370,7 @@ fn start_watches(
         runtime.spawn(disk_space::watch(context.clone(), folder.disk.clone(), reserve.clone())),
         runtime.spawn(data_dir::run(folder_watch)),
         runtime.spawn(token_secrets::watch(context.clone())),
+        runtime.spawn(flows::watch(context.clone())),
         runtime.spawn(key_sets::watch(context.clone())),
         runtime.spawn(admission::watch(context.health.clone())),
         runtime.spawn(split_cluster::Watch::new(config, cluster).run(context.clone())),

@@ -7,10 +7,12 @@ use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
 use quorate_api::definitions::{Definition, DefinitionsChange};
+use quorate_codec::Text;
 use quorate_config::definitions::{Definitions, read};
 use quorate_state::control::DEFINITIONS_LEVEL;
 
-use crate::admin::definitions::{Author, change};
+use crate::access::documents::flow::client_id;
+use crate::admin::definitions::{Author, change, flows};
 use crate::admin::error::ApiError;
 use crate::admin::state::AdminState;
 use crate::limits::ADMISSION_LOOK_EVERY;
@@ -18,6 +20,7 @@ use crate::process::exit::{ExitCode, stop_now};
 
 /// Applies the files unless the cluster has definitions. Every first node tries, and control takes one of them.
 pub async fn apply(admin: AdminState, files: Vec<PathBuf>) {
+    let is_first_start = admin.access.definitions.read().revision.0 == 0;
     while admin.access.definitions.read().revision.0 == 0 {
         // With a lease, the node knows all that control decided before it started.
         let has_lease = admin.clock.now() < admin.health.lease.state.read().until;
@@ -34,7 +37,15 @@ pub async fn apply(admin: AdminState, files: Vec<PathBuf>) {
         }
         tokio::time::sleep(ADMISSION_LOOK_EVERY).await;
     }
+    // Another node may have applied them, and a flow must not miss what this node's first clients publish.
+    while is_first_start && flows::settle(&admin, flow_sessions(&admin)).await.is_err() {
+        tokio::time::sleep(ADMISSION_LOOK_EVERY).await;
+    }
     admin.access.set_awaits_files(false);
+}
+
+fn flow_sessions(admin: &AdminState) -> Vec<Text> {
+    admin.access.definitions.read().flows.keys().map(|name| client_id(name)).collect()
 }
 
 async fn is_applied(admin: &AdminState, files: &[PathBuf]) -> bool {

@@ -10,6 +10,7 @@ use crate::status::client_log::ClientLog;
 use crate::status::disconnects::Disconnects;
 use crate::status::events::NodeEvents;
 use crate::status::figures::PeerFigures;
+use crate::status::flows::FlowRecords;
 use crate::status::history::History;
 use crate::status::packet_trace::PacketTraces;
 
@@ -22,6 +23,8 @@ pub struct Diagnostics {
     pub disconnects: Disconnects,
     /// Rate-limited log lines about clients.
     pub client_log: ClientLog,
+    /// What the workers of flows have reported.
+    pub flows: FlowRecords,
     /// Live packet traces.
     pub packet_traces: Arc<PacketTraces>,
     /// Recent samples and link states.

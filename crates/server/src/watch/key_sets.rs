@@ -154,7 +154,7 @@ fn proposal(context: &WatchContext, name: &Name, set: &KeySet, keys: &[Value]) -
         what: Text::parse(&format!("fetched the keys of issuer {name}")).ok()?,
     };
     let key = DefinitionKey { kind: Text::from_static(KIND), name: Text::parse(name.as_str()).ok()? };
-    Some(Proposal { record, edits: vec![(key, Some(document.to_string().into()))] })
+    Some(Proposal { record, edits: vec![(key, Some(document.to_string().into()))], flows: Vec::new() })
 }
 
 /// Counts each failure, and logs it when its cause is new.

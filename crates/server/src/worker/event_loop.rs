@@ -351,6 +351,9 @@ impl Worker {
             }
             Action::Operated { number, outcome } => self.context.operations.decided(number, outcome),
             Action::Dropped(reason, count) => self.context.metrics.dropped(reason, count),
+            Action::FlowDropped { client_id, position } => {
+                self.context.diagnostics.flows.dropped(client_id.as_str(), position)
+            }
             Action::Stop(reason) => {
                 crate::process::exit::stop_now(crate::process::exit::ExitCode::Unavailable, &reason)
             }

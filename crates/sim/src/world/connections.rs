@@ -12,6 +12,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use quorate_access::WallTime;
 use quorate_codec::{Limits, Packet, PacketId, ProtocolVersion, PublishQoS, Role};
+use quorate_node::client::Flows;
 use quorate_node::client::{Intake, Pressure};
 use quorate_node::edge::{
     ClientEvent, ClientOutput, ClientRequest, DirectDelivery, DirectMessage, LocalChange,
@@ -533,6 +534,7 @@ impl ServerConnection {
             policy: &process.policy,
             revision: process.revision,
             wall: WallTime(0),
+            flows: &Flows::new(),
         };
         let out = &mut self.out;
         self.wake_scheduled = false;

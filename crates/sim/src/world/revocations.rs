@@ -76,7 +76,7 @@ impl World {
         };
         self.revocations.changes += 1;
         let record = ChangeRecord { revision, ..ChangeRecord::default() };
-        let operation = Operation::Define(Proposal { record, edits: vec![edit] });
+        let operation = Operation::Define(Proposal { record, edits: vec![edit], flows: Vec::new() });
         let number = NUMBERS_FROM + self.revocations.changes;
         self.report(place, generation, NodeEvent::Operate { number, operation });
     }

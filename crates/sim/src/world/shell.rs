@@ -300,6 +300,9 @@ impl World {
                 // The process is in our hands: what follows is for a moment when it is not.
                 self.schedule(Duration::ZERO, Occurrence::BackupAnswered(number, outcome));
             }
+            Action::FlowDropped { client_id, position } => {
+                self.note(|| format!("{client_id} dropped {position}"))
+            }
             Action::Dropped(reason, count) => {
                 self.note(|| format!("node {} dropped {count} for {reason:?}", process.node.id()));
             }

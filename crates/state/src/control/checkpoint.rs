@@ -74,7 +74,9 @@ impl Control {
         let members = self.members.iter().map(|(group, members)| (members_key(*group), members.content()));
         let known = meta.chain(self.state.records()).chain(nodes).chain(placement).chain(routes);
         let limits = self.limits.iter().map(|limits| (limits_key(), limits.record()));
-        known.chain(listeners).chain(wishes).chain(members).chain(self.definitions.records()).chain(limits)
+        let ancestors = self.ancestors_record().map(|content| (Key::new(kind::ANCESTORS).finish(), content));
+        let known = known.chain(listeners).chain(wishes).chain(members);
+        known.chain(self.definitions.records()).chain(ancestors).chain(limits)
     }
 
     /// A number that is equal for equal states, whatever checkpoints they went through. Reads the whole state.
@@ -171,6 +173,7 @@ impl Control {
             }
             kind::DEFINITION => self.definitions.restore_document(&mut key, content)?,
             kind::CHANGE => self.definitions.restore_change(&mut key, content)?,
+            kind::ANCESTORS => self.restore_ancestors(content).map_err(bad)?,
             kind::LIMITS => self.limits = Some(SessionLimits::of_record(content).map_err(bad)?),
             _ => return self.state.restore_record(&mut key, content),
         }

@@ -13,7 +13,7 @@ fn edit(kind: &str, name: &str, document: Option<&str>) -> Edit {
 
 fn proposal(revision: u64, edits: Vec<Edit>) -> Proposal {
     let record = ChangeRecord { revision: Revision(revision), who: text("ada"), ..ChangeRecord::default() };
-    Proposal { record, edits }
+    Proposal { record, edits, flows: Vec::new() }
 }
 
 fn control(level: u32) -> Driven<Control> {

@@ -5,6 +5,7 @@
 use bytes::{BufMut, BytesMut};
 
 use crate::definitions::{ChangeRecord, DefinitionKey, Proposal, Revision};
+use crate::flow::FlowSession;
 use crate::wire::{DecodeError, Reader, put_count, put_text};
 
 pub(super) fn put_proposal(out: &mut BytesMut, proposal: &Proposal) {
@@ -19,6 +20,8 @@ pub(super) fn put_proposal(out: &mut BytesMut, proposal: &Proposal) {
             out.put_slice(document);
         }
     }
+    // They fill the rest of the command.
+    proposal.flows.iter().for_each(|session| session.encode(out));
 }
 
 pub(super) fn proposal(reader: &mut Reader<'_>) -> Result<Proposal, DecodeError> {
@@ -29,7 +32,11 @@ pub(super) fn proposal(reader: &mut Reader<'_>) -> Result<Proposal, DecodeError>
         let length = if reader.flag()? { Some(reader.length()?) } else { None };
         edits.push((key, length.map(|length| reader.shared(length)).transpose()?));
     }
-    Ok(Proposal { record, edits })
+    let mut flows = Vec::new();
+    while !reader.is_empty() {
+        flows.push(FlowSession::read(reader)?);
+    }
+    Ok(Proposal { record, edits, flows })
 }
 
 pub(crate) fn put_change_record(out: &mut BytesMut, record: &ChangeRecord) {

@@ -9,6 +9,7 @@ use quorate_codec::{Text, TopicFilter};
 use crate::config::PartitionConfig;
 use crate::deferred::Deferred;
 use crate::drops::Drops;
+use crate::flow::Flow;
 use crate::group_state::put_meta_head;
 use crate::hash::records_hash;
 use crate::identifiers::IdentifierSets;
@@ -99,6 +100,9 @@ impl Partition {
         let drops = self.sessions.iter_by_id().filter(|session| !session.drops.is_empty());
         let drops = drops.map(|session| (session_key(kind::DROPS, session.id), drops_content(session)));
         let displaced = self.displaced.records().map(|(epoch, content)| (displaced_key(epoch), content));
+        let flows = || self.flows.iter().filter_map(|id| Some((*id, self.sessions.get(*id)?.flow.as_ref()?)));
+        let covered =
+            flows().flat_map(|(id, flow)| flow.covered().map(move |topic| (covered_key(id, topic), vec![1])));
         meta.chain(self.state.records())
             .chain(sessions)
             .chain(routes)
@@ -116,6 +120,8 @@ impl Partition {
             .chain(self.leaving.records().map(|(will, content)| (leaving_key(will), content)))
             .chain(self.parted.records().map(|(client_id, content)| (parted_key(client_id), content)))
             .chain(self.limits_record())
+            .chain(flows().map(|(id, flow)| (session_key(kind::FLOW, id), flow.record())))
+            .chain(covered)
     }
 
     /// A number that is equal for equal states, whatever checkpoints they went through. Reads the whole state.
@@ -240,6 +246,16 @@ impl Partition {
             }
             kind::SHARE..=kind::SHARE_BLOCK => self.shares.restore(&mut key, content)?,
             kind::DISPLACED => self.displaced.restore(Epoch(key.u64()?), content).map_err(bad)?,
+            kind::FLOW => {
+                let id = SessionId(key.u64()?);
+                self.owner_of(kind::FLOW, id)?.flow = Some(Box::new(Flow::of_record(content).map_err(bad)?));
+                self.flows.insert(id);
+            }
+            kind::FLOW_COVERED => {
+                let (kind, session) = (kind::FLOW_COVERED, SessionId(key.u64()?));
+                let flow = self.owner_of(kind, session)?.flow.as_mut();
+                flow.ok_or(RestoreError::Orphan { kind, session })?.restore_covered(key.text()?);
+            }
             kind::LIMITS => self.restore_limits(content).map_err(bad)?,
             _ => return self.state.restore_record(&mut key, content),
         }
@@ -319,7 +335,10 @@ pub(super) fn session_keys(session: &Session) -> Vec<Vec<u8>> {
     let id = session.id;
     let kinds = [kind::SESSION, kind::IDENTIFIERS, kind::DELIVERY, kind::INBOUND, kind::DROPS, kind::SHARED];
     let single = kinds.into_iter().map(|kind| session_key(kind, id));
-    single.chain(session.queue.stored_blocks().map(|number| block_key(id, number))).collect()
+    let flow = session.flow.iter().flat_map(|flow| {
+        flow.covered().map(|topic| covered_key(id, topic)).chain([session_key(kind::FLOW, id)])
+    });
+    single.chain(session.queue.stored_blocks().map(|number| block_key(id, number))).chain(flow).collect()
 }
 
 fn session_changes(session: &mut Session, changes: &mut Changes) {
@@ -346,6 +365,12 @@ fn session_changes(session: &mut Session, changes: &mut Changes) {
     }
     if what & dirty::DROPS != 0 {
         changes.push((session_key(kind::DROPS, id), Some(drops_content(session))));
+    }
+    if what & dirty::FLOW != 0
+        && let Some(flow) = &mut session.flow
+    {
+        changes.push((session_key(kind::FLOW, id), Some(flow.record())));
+        changes.extend(flow.take_unsaved().iter().map(|topic| (covered_key(id, topic), Some(vec![1]))));
     }
     if what & dirty::QUEUE != 0 {
         session.queue.changes(|number, content| changes.push((block_key(id, number), content)));
@@ -434,6 +459,10 @@ fn session_key(kind: u8, session: SessionId) -> Vec<u8> {
 
 fn subscription_key(session: SessionId, filter: &str) -> Vec<u8> {
     Key::new(kind::SUBSCRIPTION).u64(session.0).text(filter).finish()
+}
+
+pub(super) fn covered_key(session: SessionId, topic: &str) -> Vec<u8> {
+    Key::new(kind::FLOW_COVERED).u64(session.0).text(topic).finish()
 }
 
 fn displaced_key(epoch: Epoch) -> Vec<u8> {

@@ -7,9 +7,9 @@ use quorate_codec::{PacketId, QoS};
 
 use crate::command::SubscribeFilter;
 use crate::config::Overflow;
-use crate::delivery::window_max;
+use crate::delivery::{queue_bound, window_max};
 use crate::effect::DropReason;
-use crate::ids::{LogIndex, Timestamp};
+use crate::ids::{LogIndex, MessagePosition, Timestamp};
 use crate::inflight::InflightMessage;
 use crate::limits::INFLIGHT_BYTES_MAX;
 use crate::partition::{Partition, SessionInfo, session_info};
@@ -42,6 +42,17 @@ pub struct SessionDetail {
     pub dropped: Vec<(DropReason, u64)>,
     /// Publishes refused because it had no room.
     pub refused: u64,
+    /// Set if it is a flow's.
+    pub flow: Option<FlowDetail>,
+}
+
+/// How far a flow has come.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct FlowDetail {
+    /// The last message that a worker has acknowledged.
+    pub acknowledged: MessagePosition,
+    /// The entry of the oldest message that waits.
+    pub oldest: Option<LogIndex>,
 }
 
 /// The unacknowledged messages of a session.
@@ -84,19 +95,24 @@ impl Partition {
     pub fn explain(&self, client_id: &str) -> Option<SessionDetail> {
         let session = self.sessions.by_client(client_id)?;
         let config = &self.config;
+        let (queue_messages_max, overflow) = queue_bound(config, session);
+        let oldest =
+            session.inflight.iter().map(|message| &message.queued).chain(session.queue.front()).next();
+        let oldest = oldest.map(|queued| queued.message.index);
         Some(SessionDetail {
             info: session_info(session),
             ends: session.end(),
             receive_max: session.receive_max,
-            window: window_max(config, session.receive_max),
+            window: window_max(config, session),
             subscriptions: session.subscribe_filters(),
-            queue_messages_max: config.queue_messages_max,
+            queue_messages_max,
             queue_bytes_max: config.queue_bytes_max,
-            overflow: config.overflow,
+            overflow,
             inflight: inflight_detail(session),
             inbound: session.inbound.len(),
             dropped: session.drops.dropped().collect(),
             refused: session.drops.refused(),
+            flow: session.flow.as_ref().map(|flow| FlowDetail { acknowledged: flow.acknowledged, oldest }),
         })
     }
 }

@@ -6,9 +6,11 @@ use std::collections::BTreeMap;
 
 use quorate_codec::{QoS, TopicFilter};
 
-use crate::delivery::Totals;
+use crate::command::{SessionExpiry, Voucher};
+use crate::delivery::{Totals, window_max};
 use crate::live::Live;
 use crate::partition::{NO_ROUTE, Partition};
+use crate::session::Session;
 use crate::share::Share;
 
 impl Partition {
@@ -51,17 +53,19 @@ impl Partition {
                 "of share groups a session without connection has QoS 2 only"
             );
             // What was sent before an operator lowered `inflight_max` stays.
-            let window = if self.limits_were_set { u16::MAX } else { self.config.inflight_max };
+            let window =
+                if self.limits_were_set || session.positions { u16::MAX } else { self.config.inflight_max };
             let window = usize::from(session.receive_max.min(window).max(1));
             assert!(
                 session.inflight.sent() <= window || session.owner().is_none(),
                 "the window is respected"
             );
-            let window = usize::from(session.receive_max.min(self.config.inflight_max).max(1));
+            let window = usize::from(window_max(&self.config, session));
             if session.owner().is_some() && session.inflight.has_room(window) {
                 assert!(session.queue.is_empty(), "an open window leaves nothing queued");
                 assert!(!session.inflight.has_held(), "an open window leaves nothing held");
             }
+            self.check_flow(session);
             assert!(session.epoch <= self.last_epoch && session.id <= self.last_session);
             assert!(
                 session.durable || session.subscriptions.keys().all(TopicFilter::is_shared),
@@ -89,6 +93,28 @@ impl Partition {
             assert_eq!(subscribers.get(filter.as_str()), Some(&count), "subscribers of {filter}");
             assert_ne!(found.route, NO_ROUTE, "the route of {filter} was announced");
         }
+    }
+
+    fn check_flow(&self, session: &Session) {
+        assert_eq!(session.flow.is_some(), self.flows.contains(&session.id), "flows are listed");
+        assert_eq!(
+            session.flow.is_some(),
+            session.principal.voucher == Voucher::Flow,
+            "a flow's session is its own"
+        );
+        assert!(
+            session.deferred.is_none() || !session.positions,
+            "nothing overtakes in a session with positions"
+        );
+        let Some(flow) = &session.flow else { return };
+        assert_eq!(session.expiry, SessionExpiry::Never, "a flow's session never expires");
+        assert!(
+            flow.awaits_retained || flow.covered().next().is_none(),
+            "topics are covered only for a while"
+        );
+        let waiting = session.inflight.iter().map(|message| &message.queued).chain(session.unsent());
+        let positions = waiting.map(|queued| queued.message.position());
+        assert!(positions.is_sorted_by(|earlier, later| earlier < later), "a flow's positions grow");
     }
 
     fn check_wills(&self) {

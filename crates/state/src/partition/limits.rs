@@ -19,8 +19,9 @@ impl Partition {
     pub(super) fn set_limits(&mut self, limits: SessionLimits, effects: &mut Vec<Effect>) {
         self.config = self.config.clone().with(limits);
         (self.limits_were_set, self.dirty_limits) = (true, true);
-        let is_longer =
-            |session: &&Session| capped(session.expiry, limits.session_expiry_max_s) != session.expiry;
+        let is_longer = |session: &&Session| {
+            session.flow.is_none() && capped(session.expiry, limits.session_expiry_max_s) != session.expiry
+        };
         let longer: Vec<SessionId> =
             self.sessions.iter_by_id().filter(is_longer).map(|session| session.id).collect();
         for id in longer {
@@ -32,6 +33,8 @@ impl Partition {
         let waiting = self
             .sessions
             .iter_by_id()
+            // A flow loses nothing to a lower limit: it is full until it has caught up.
+            .filter(|session| session.flow.is_none())
             .filter(|session| session.unsent_messages() > 0 || session.inflight.has_held());
         let waiting: Vec<SessionId> = waiting.map(|session| session.id).collect();
         for id in waiting {

@@ -15,6 +15,7 @@ use crate::expiry::Expires;
 use crate::group_state::Place;
 use crate::ids::{Epoch, MessageRef, SessionId, StreamId};
 use crate::partition::Partition;
+use crate::partition::flow::takes_retained;
 use crate::queue::Queued;
 use crate::retained::{RetainedMessage, topic_name};
 use crate::session::{Session, dirty};
@@ -86,7 +87,7 @@ impl Partition {
         }
     }
 
-    /// Under [`Overflow::RejectPublisher`]: whether every session has room. The other policies make room. The first
+    /// Whether every session that refuses publishers has room. The other policies make room. The first
     /// session that has none counts the refusal; the publisher hears of it, unless the message comes from an outbox.
     fn have_room(
         &mut self,
@@ -96,11 +97,18 @@ impl Partition {
         matched: &[Matched],
         effects: &mut Vec<Effect>,
     ) -> bool {
-        if self.config.overflow != Overflow::RejectPublisher {
+        let all_refuse = self.config.overflow == Overflow::RejectPublisher;
+        if !all_refuse && self.flows.is_empty() {
             return true;
         }
         matched.chunk_by(|left, right| left.session == right.session).all(|copies| {
             let Some(first) = copies.first() else { return true };
+            // A message from an outbox was acknowledged already: a flow takes it beyond its own bound.
+            let is_flow = self.flows.contains(&first.session);
+            let may_refuse = if is_flow { matches!(place.stream, StreamId::Node(..)) } else { all_refuse };
+            if !may_refuse {
+                return true;
+            }
             let room = self.with_session(first.session, effects, |delivery, session, marks| {
                 let room = merge(message, session, copies).is_none()
                     || delivery.has_room(session, marks, reference.bytes);
@@ -139,6 +147,11 @@ impl Partition {
             };
             if is_new {
                 marks.mark(session, dirty::IDENTIFIERS);
+            }
+            // A table wants every message, however late.
+            let expires = if session.flow.is_some() { Expires::NEVER } else { expires };
+            if session.flow.as_mut().is_some_and(|flow| flow.cover(message.topic)) {
+                marks.mark(session, dirty::FLOW);
             }
             delivery.accept_live(
                 session,
@@ -183,7 +196,15 @@ impl Partition {
         let now = self.state.now;
         self.with_session(session, effects, |delivery, session, marks| {
             for (granted, identifier, message) in messages {
-                let qos = message.qos.min(*granted);
+                // A flow gets each one with a position, whatever QoS it was retained with.
+                let is_flow = session.flow.is_some();
+                if is_flow {
+                    if !takes_retained(session, message.topic) {
+                        continue;
+                    }
+                    marks.mark(session, dirty::FLOW);
+                }
+                let qos = if is_flow { QoS::AtLeastOnce } else { message.qos.min(*granted) };
                 let reference = Self::message_ref(place.index, message.offset, message.bytes);
                 let Some(reference) = reference.filter(|_| qos != QoS::AtMostOnce) else {
                     // QoS 0 is served by the connection's node; it has no packet identifier.
@@ -193,7 +214,7 @@ impl Partition {
                 if is_new {
                     marks.mark(session, dirty::IDENTIFIERS);
                 }
-                let expires = Expires::after(now, message.expiry_s);
+                let expires = Expires::after(now, message.expiry_s.filter(|_| !is_flow));
                 if expires.is_past(now) {
                     delivery.lose(session, marks, DropReason::MessageExpired);
                     continue;
@@ -215,7 +236,8 @@ impl Partition {
             return;
         }
         self.with_session(session, effects, |delivery, session, marks| {
-            if defer {
+            // A deferred message would follow retained ones that have higher positions.
+            if defer && !session.positions {
                 session.deferred.get_or_insert_default();
                 marks.mark(session, dirty::DELIVERY);
             } else {

@@ -28,6 +28,11 @@ impl Partition {
         if !self.is_current(place, session, epoch, effects) {
             return;
         }
+        if self.flows.contains(&session) {
+            // Its node asks only to wait for the routes before it reads retained messages.
+            let results = filters.iter().map(|wanted| self.flow_subscription(&wanted.filter)).collect();
+            return self.state.reply(place, Reply::Subscribed(results), effects);
+        }
         let durable = self.sessions.get(session).is_some_and(|session| session.durable);
         if !durable && !filters.iter().all(|wanted| wanted.filter.is_shared()) {
             self.state.reply(place, Reply::refused("the session ends with its connection"), effects);
@@ -38,7 +43,13 @@ impl Partition {
         self.state.reply(place, Reply::Subscribed(results), effects);
     }
 
-    fn subscribe_one(
+    /// The result of a subscription that a flow has.
+    pub(super) fn flow_subscription(&self, filter: &TopicFilter) -> SubscribeResult {
+        let route = self.filters.get(filter.as_str()).map(|subscribers| subscribers.route);
+        SubscribeResult { reason: granted(QoS::AtLeastOnce), existed: true, route, version: NO_VERSION }
+    }
+
+    pub(super) fn subscribe_one(
         &mut self,
         id: SessionId,
         wanted: &SubscribeFilter,
@@ -49,7 +60,10 @@ impl Partition {
             return failed(ReasonCode::UNSPECIFIED_ERROR);
         };
         let before = session.subscriptions.get(&wanted.filter).copied();
-        if before.is_none() && session.subscriptions.len() >= self.config.subscriptions_per_session_max {
+        // A flow's definition has a bound of its own, and nobody would hear of a refusal.
+        let is_full = session.flow.is_none()
+            && session.subscriptions.len() >= self.config.subscriptions_per_session_max;
+        if before.is_none() && is_full {
             return failed(ReasonCode::QUOTA_EXCEEDED);
         }
         let options = wanted.options;
@@ -86,22 +100,30 @@ impl Partition {
         if !self.is_current(place, id, epoch, effects) {
             return;
         }
-        let mut existed = Vec::with_capacity(filters.len());
-        for filter in filters {
-            let Some((session, _)) = self.sessions.get_mut(id) else { break };
-            let removed = session.subscriptions.remove_entry(filter);
-            existed.push(removed.is_some());
-            if let Some((filter, subscription)) = removed {
-                self.totals.subscriptions -= 1;
-                if subscription.is_fed_here(&filter) {
-                    self.unlink(id, &filter);
-                } else if subscription.options.qos != QoS::AtMostOnce {
-                    self.share_unsubscribed(id, &filter, effects);
-                }
-                self.dirty_subscriptions.insert((id, filter));
-            }
-        }
+        let is_flow = self.flows.contains(&id);
+        let existed =
+            filters.iter().map(|filter| !is_flow && self.unsubscribe_one(id, filter, effects)).collect();
         self.state.reply(place, Reply::Unsubscribed(existed), effects);
+    }
+
+    /// Returns whether there was such a subscription.
+    pub(super) fn unsubscribe_one(
+        &mut self,
+        id: SessionId,
+        filter: &TopicFilter,
+        effects: &mut Vec<Effect>,
+    ) -> bool {
+        let removed =
+            self.sessions.get_mut(id).and_then(|(session, _)| session.subscriptions.remove_entry(filter));
+        let Some((filter, subscription)) = removed else { return false };
+        self.totals.subscriptions -= 1;
+        if subscription.is_fed_here(&filter) {
+            self.unlink(id, &filter);
+        } else if subscription.options.qos != QoS::AtMostOnce {
+            self.share_unsubscribed(id, &filter, effects);
+        }
+        self.dirty_subscriptions.insert((id, filter));
+        true
     }
 
     /// Makes the session a subscriber of the filter; returns where the filter's route was announced.

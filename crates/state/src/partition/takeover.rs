@@ -5,7 +5,7 @@
 //! Invariants: the answer names every connection of the client that may still be open; the epoch of a client identifier only grows, over re-creation of its session too; messages of a resumed
 //! session are sent again before any new one. Spec: MQTT 5, 3.1.2.4, 3.1.4 and 4.4.
 
-use quorate_codec::ReasonCode;
+use quorate_codec::{ReasonCode, Text};
 
 use crate::command::{Identity, SessionExpiry, Voucher};
 use crate::effect::{DropReason, Effect, Reply};
@@ -45,7 +45,14 @@ impl Partition {
         effects: &mut Vec<Effect>,
     ) {
         let known = self.sessions.by_client(connect.client_id.as_str());
-        if known.is_some_and(|session| !session.principal.admits(&connect.principal)) {
+        let is_worker = connect.principal.voucher == Voucher::Flow;
+        if is_worker && known.is_none_or(|session| session.flow.is_none()) {
+            // Control has yet to make the session.
+            return self.state.reply(place, Reply::ConnectRefused(ReasonCode::SERVER_UNAVAILABLE), effects);
+        }
+        // Workers that took the session from each other would never write.
+        let is_worked = is_worker && known.is_some_and(|session| session.owner().is_some());
+        if is_worked || known.is_some_and(|session| !session.principal.admits(&connect.principal)) {
             // Only its owner may take a session over; the present connection is not touched.
             let reply = Reply::ConnectRefused(ReasonCode::CLIENT_IDENTIFIER_NOT_VALID);
             self.state.reply(place, reply, effects);
@@ -66,6 +73,7 @@ impl Partition {
         }
         let found = match known {
             None => Found::Nothing,
+            Some(session) if is_worker => Found::Resumed(session.id),
             Some(session) if connect.clean_start || !session.durable => Found::Replaced(session.id),
             Some(session) => Found::Resumed(session.id),
         };
@@ -89,16 +97,20 @@ impl Partition {
         self.client_is_back(connect.client_id.as_str(), resumed, effects);
         let previous: Vec<Owner> = self.displaced.of(connect.client_id.as_str()).collect();
         self.last_epoch = Epoch(self.last_epoch.0 + 1);
-        let expiry = capped(connect.expiry, self.config.session_expiry_max_s);
+        let expiry = if is_worker {
+            SessionExpiry::Never
+        } else {
+            capped(connect.expiry, self.config.session_expiry_max_s)
+        };
         let session = match found {
             Found::Resumed(session) => session,
             Found::Replaced(session) => {
                 let by_client = connect.clean_start;
                 let reason = if by_client { DropReason::CleanStart } else { DropReason::SessionEnded };
                 self.end_session(session, reason, effects);
-                self.create_session(&connect, expiry)
+                self.create_session(&connect.client_id, &connect.principal, expiry)
             }
-            Found::Nothing => self.create_session(&connect, expiry),
+            Found::Nothing => self.create_session(&connect.client_id, &connect.principal, expiry),
         };
         let is_awaited = connect.principal.voucher != Voucher::Unsaid;
         self.hold_will(place, session, will, is_awaited);
@@ -117,10 +129,15 @@ impl Partition {
         });
     }
 
-    fn create_session(&mut self, connect: &Connect, expiry: SessionExpiry) -> SessionId {
+    pub(super) fn create_session(
+        &mut self,
+        client_id: &Text,
+        principal: &Identity,
+        expiry: SessionExpiry,
+    ) -> SessionId {
         self.last_session = SessionId(self.last_session.0 + 1);
         let id = self.last_session;
-        let mut session = Session::new(id, own_text(&connect.client_id), own_identity(&connect.principal));
+        let mut session = Session::new(id, own_text(client_id), own_identity(principal));
         session.durable = expiry != SessionExpiry::AtClose;
         session.expiry = expiry;
         session.presence = Presence::Offline { since: self.state.now };
@@ -140,6 +157,7 @@ impl Partition {
                 session.principal = own_identity(&connect.principal);
             }
             session.receive_max = connect.receive_max.max(1);
+            session.positions = session.flow.is_some() || (connect.positions && session.durable);
             session.inflight.resume();
             marks.mark(session, dirty::SESSION | dirty::DELIVERY);
         }
@@ -158,6 +176,7 @@ impl Partition {
             expiry: session.expiry,
             version,
             owes_wills,
+            acknowledged: session.flow.as_ref().map(|flow| flow.acknowledged),
         };
         self.state.reply(place, reply, effects);
     }

@@ -14,6 +14,7 @@ mod deferred;
 mod exactly_once;
 mod explain;
 mod fit;
+mod flow;
 mod hold;
 mod limits;
 mod random;
@@ -90,8 +91,16 @@ fn window_holds_back_what_exceeds_receive_maximum() {
     let Command::Connect { client_id, owner, clean_start, expiry, principal, .. } = connect("c", 1) else {
         panic!()
     };
-    let small =
-        Command::Connect { client_id, owner, clean_start, expiry, principal, receive_max: 2, will: None };
+    let small = Command::Connect {
+        client_id,
+        owner,
+        clean_start,
+        expiry,
+        principal,
+        receive_max: 2,
+        will: None,
+        positions: false,
+    };
     let held = held(&group.one(small)).unwrap();
     group.subscribe(held, &[wanted("t/#")]);
     let effects = group.run(&["a", "b", "c", "d"].map(|payload| publish("t", payload)));
@@ -113,8 +122,16 @@ fn reconnect_with_a_smaller_window_sends_again_no_more_than_fits() {
     let Command::Connect { client_id, owner, clean_start, expiry, principal, .. } = connect("c", 2) else {
         panic!()
     };
-    let small =
-        Command::Connect { client_id, owner, clean_start, expiry, principal, receive_max: 1, will: None };
+    let small = Command::Connect {
+        client_id,
+        owner,
+        clean_start,
+        expiry,
+        principal,
+        receive_max: 1,
+        will: None,
+        positions: false,
+    };
     let effects = group.one(small);
     let second = held(&effects).unwrap();
     assert_eq!(group.payloads(&effects), ["a"]);
@@ -221,6 +238,7 @@ fn takeover_of_a_transient_session_makes_a_new_one() {
         receive_max,
         principal,
         will: None,
+        positions: false,
     };
     let first = held(&group.one(transient)).unwrap();
     assert!(!group.machine.session_by_client("c").unwrap().durable);
@@ -248,6 +266,7 @@ fn connect_of_another_principal_is_refused_and_the_holder_untouched() {
         receive_max,
         principal,
         will: None,
+        positions: false,
     };
     let effects = group.one(thief);
     assert_eq!(replies(&effects), [Reply::ConnectRefused(ReasonCode::CLIENT_IDENTIFIER_NOT_VALID)]);
@@ -264,8 +283,16 @@ fn clean_start_discards_the_session_and_counts_its_messages() {
     let Command::Connect { client_id, owner, expiry, receive_max, principal, .. } = connect("c", 2) else {
         panic!()
     };
-    let clean =
-        Command::Connect { client_id, owner, clean_start: true, expiry, receive_max, principal, will: None };
+    let clean = Command::Connect {
+        client_id,
+        owner,
+        clean_start: true,
+        expiry,
+        receive_max,
+        principal,
+        will: None,
+        positions: false,
+    };
     let effects = group.one(clean);
     let second = held(&effects).unwrap();
     assert!(!second.session_present);
@@ -825,6 +852,7 @@ fn resumed_durable_session_that_ends_at_close_stays_here_until_then() {
         receive_max,
         principal,
         will: None,
+        positions: false,
     });
     let held = held(&effects).unwrap();
     assert!(held.session_present);

@@ -68,7 +68,7 @@ impl<'a> SessionRef<'a> {
     /// How many a connection of it may have unacknowledged: Receive Maximum, capped by the configuration.
     #[must_use]
     pub fn window(&self) -> u16 {
-        window_max(&self.partition.config, self.session.receive_max)
+        window_max(&self.partition.config, self.session)
     }
 
     /// Entry of the message that is queued first.

@@ -21,7 +21,7 @@ const EDGES_ALLOWED: [(&str, &[&str]); 17] = [
     ("quorate-api", &[]),
     ("quorate-config", &["quorate-codec", "quorate-state"]),
     ("quorate-client", &["quorate-codec"]),
-    ("quorate-flow", &["quorate-codec", "quorate-flow", "quorate-tdsim"]),
+    ("quorate-flow", &["quorate-api", "quorate-client", "quorate-codec", "quorate-flow", "quorate-tdsim"]),
     ("quorate-tdsim", &[]),
     (
         "quorate-server",
@@ -33,6 +33,7 @@ const EDGES_ALLOWED: [(&str, &[&str]); 17] = [
             "quorate-node",
             "quorate-storage",
             "quorate-api",
+            "quorate-flow",
         ],
     ),
     (
@@ -43,6 +44,7 @@ const EDGES_ALLOWED: [(&str, &[&str]); 17] = [
             "quorate-api",
             "quorate-config",
             "quorate-client",
+            "quorate-flow",
             "quorate-server",
         ],
     ),

@@ -110,7 +110,9 @@ fn is_unknown_metric(span: &str, metrics: &BTreeSet<&str>) -> bool {
     let mut families =
         ["", "_bucket", "_sum", "_count"].iter().filter_map(|suffix| name.strip_suffix(suffix));
     let is_whole_name = name.starts_with("quorate_") && !name.ends_with('_') && name.chars().all(is_word);
-    is_whole_name && !families.any(|family| metrics.contains(family))
+    // The tables of a flow.
+    let is_table = ["quorate_position", "quorate_dead"].contains(&name);
+    is_whole_name && !is_table && !families.any(|family| metrics.contains(family))
 }
 
 #[cfg(test)]

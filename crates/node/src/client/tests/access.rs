@@ -13,6 +13,7 @@ mod delivery;
 mod login;
 mod publish;
 mod subscribe;
+mod worker;
 
 const DENIED: ReasonCode = ReasonCode::NOT_AUTHORIZED;
 const OK: ReasonCode = ReasonCode::SUCCESS;

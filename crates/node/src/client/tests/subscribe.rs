@@ -89,6 +89,7 @@ fn local_subscription_is_made_before_the_node_is_asked() {
         policy: &Policy::default(),
         revision: Revision(0),
         wall: WallTime(0),
+        flows: &Flows::new(),
     };
     let mut out = ClientOutput::default();
     harness.client.handle_bytes(&mut input, &context, &mut out, harness.now);

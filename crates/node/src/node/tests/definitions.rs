@@ -1,13 +1,18 @@
 //! A change of the definitions holds on every node that has a lease when it is answered.
 
 use quorate_state::definitions::{CONFLICT, ChangeRecord, DefinitionKey, Proposal};
+use quorate_state::flow::{FlowSession, FlowTerms};
 
 use super::*;
 
 fn change(revision: u64) -> Operation {
     let key = DefinitionKey { kind: text("user"), name: text("bob") };
     let record = ChangeRecord { revision: Revision(revision), ..ChangeRecord::default() };
-    Operation::Define(Proposal { record, edits: vec![(key, Some(Bytes::from(revision.to_string())))] })
+    Operation::Define(Proposal {
+        record,
+        edits: vec![(key, Some(Bytes::from(revision.to_string())))],
+        flows: Vec::new(),
+    })
 }
 
 impl World {
@@ -93,4 +98,19 @@ fn change_does_not_wait_for_a_second_election_timeout_when_the_heirs_first_pre_v
     world.until("a new leader", |world| world.members[&other].node.leader_of(CONTROL) == Some(heir));
     let ticks = u32::try_from(limits::ELECTION_TICKS + limits::ELECTION_JITTER_TICKS).unwrap();
     assert!(world.now - begin <= limits::TICK * ticks, "{:?}", world.now - begin);
+}
+
+#[test]
+fn flow_is_settled_when_every_node_routes_its_topics() {
+    let mut world = World::new(3);
+    world.until("ready", World::ready);
+    let Operation::Define(proposal) = change(1) else { unreachable!() };
+    let terms = FlowTerms { filters: vec![subscription("plant/#").filter], ..FlowTerms::default() };
+    let flows = vec![FlowSession { client_id: text("flow/f"), terms: Some(terms) }];
+    assert_eq!(world.operate(2, Operation::Define(Proposal { flows, ..proposal })), Ok(()));
+    assert_eq!(world.operate(2, Operation::SettleFlow(text("flow/f"))), Ok(()));
+    for member in world.members.values() {
+        let routes = member.node.control().unwrap().routes();
+        assert_eq!(routes.map(|(filter, _)| filter.as_str()).collect::<Vec<_>>(), ["plant/#"]);
+    }
 }

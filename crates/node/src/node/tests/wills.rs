@@ -35,6 +35,7 @@ impl World {
             receive_max: 10,
             principal: Identity::new(text(name), Voucher::Nothing),
             will: Some(will(payload)),
+            positions: false,
         };
         self.request(node, conn, ClientRequest::Connect(Box::new(connect)));
     }

@@ -19,7 +19,7 @@ use crate::access::wall_time;
 use crate::admin::definitions::author::Author;
 use crate::admin::definitions::limits::{DEFINITION_PROBLEMS_MAX, DEFINITIONS_RETRY_TIMEOUT};
 use crate::admin::definitions::plan::{Base, Hashed, Plan, Request};
-use crate::admin::definitions::{passwords, purge, read, summary};
+use crate::admin::definitions::{flows, passwords, purge, read, summary};
 use crate::admin::error::{ApiError, off_thread};
 use crate::admin::state::AdminState;
 use crate::inbox::operations::OperationError;
@@ -65,10 +65,15 @@ pub async fn change_from(
         if let Some(Attempt { proposal, answer }) = attempt(admin, author, &mut derive, &mut hashed).await? {
             let (revision, is_change) = (proposal.outcome(), !proposal.edits.is_empty());
             let proposed = Instant::now();
+            let sessions = proposal.flows.iter().map(|session| session.client_id.clone()).collect();
             match admin.operations.carry_out(&admin.inbox, Operation::Define(proposal)).await {
-                Ok(()) if is_change => return Ok(changed(admin, author, revision, answer?, proposed).await),
                 Ok(()) => {
-                    return Ok(Applied { revision: revision.0, changes: answer?, ..Applied::default() });
+                    let applied = if is_change {
+                        changed(admin, author, revision, answer?, proposed).await
+                    } else {
+                        Applied { revision: revision.0, changes: answer?, ..Applied::default() }
+                    };
+                    return flows::settle(admin, sessions).await.map(|()| applied);
                 }
                 // This node now has the revision that came first.
                 Err(OperationError::Refused(why)) if why == CONFLICT => {}
@@ -107,17 +112,20 @@ async fn attempt(
     let (access, author, hashed) = (admin.access.clone(), author.clone(), hashed.clone());
     off_thread(move || {
         let plan = Plan::new(&request, &base, &hashed);
-        let checked = {
+        let (checked, sessions) = {
             let definitions = access.definitions.read();
             if definitions.revision != base.revision {
                 return None;
             }
-            check(plan.problems(&request, &base, &definitions.policy))
-                .and_then(|()| author.check_lockout(&definitions, &plan.meanings, wall_time()))
+            let mut problems = plan.problems(&request, &base, &definitions.policy);
+            problems.extend(flows::problems(&plan, &request, &definitions));
+            let checked = check(problems)
+                .and_then(|()| author.check_lockout(&definitions, &plan.meanings, wall_time()));
+            (checked, flows::sessions(&plan, &request, &definitions))
         };
         let changes = plan.edits.iter().map(|edit| base.changed(edit)).collect();
         let record = author.record(base.revision, &summary::of(&plan.edits, &base));
-        let proposal = Proposal { record, edits: plan.edits };
+        let proposal = Proposal { record, edits: plan.edits, flows: sessions };
         let answer = checked.and_then(|()| check_size(&proposal)).map(|()| changes);
         Some(if answer.is_ok() && !request.dry_run {
             Attempt { proposal, answer }
@@ -130,7 +138,10 @@ async fn attempt(
 
 impl Attempt {
     fn unchanged(author: &Author, revision: Revision, answer: Result<Vec<Changed>, ApiError>) -> Attempt {
-        Attempt { proposal: Proposal { record: author.record(revision, ""), edits: Vec::new() }, answer }
+        Attempt {
+            proposal: Proposal { record: author.record(revision, ""), edits: Vec::new(), flows: Vec::new() },
+            answer,
+        }
     }
 }
 

@@ -28,6 +28,8 @@ pub struct Request {
     pub dry_run: bool,
     /// None of its definitions may exist yet.
     pub adds_only: bool,
+    /// It may remove flows, with whatever waits for them.
+    pub removes_flows: bool,
     /// The definitions, as they were spelled.
     pub written: BTreeMap<DefinitionKey, Definition>,
     prune: Vec<String>,
@@ -78,6 +80,7 @@ impl Request {
             revision: revision.map(Revision),
             dry_run,
             adds_only: false,
+            removes_flows: false,
             written,
             prune,
             problems: found,

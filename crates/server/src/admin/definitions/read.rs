@@ -50,7 +50,7 @@ pub struct LogQuery {
     limit: Option<usize>,
 }
 
-/// Users, roles, grants, topic rules, bans, issuers, tokens and the policy's settings, without any hash.
+/// Users, roles, grants, topic rules, bans, issuers, tokens, flows and the policy's settings, without any hash.
 #[utoipa::path(get, path = "/v1/definitions", operation_id = "list_definitions", params(ListQuery), responses(
     (status = 200, description = "A page of definitions", body = DefinitionPage),
     (status = 400, description = "There is no such kind, or `after` is not from a page", body = ErrorBody)

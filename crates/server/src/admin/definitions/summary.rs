@@ -12,7 +12,8 @@ use serde_json::{Map, Value};
 use crate::admin::definitions::limits::CHANGE_SUMMARY_BYTES_MAX;
 use crate::admin::definitions::plan::Base;
 
-const KINDS_BY_WEIGHT: [&str; 8] = ["policy", "token", "issuer", "grant", "role", "topic", "ban", "user"];
+const KINDS_BY_WEIGHT: [&str; 9] =
+    ["policy", "token", "issuer", "flow", "grant", "role", "topic", "ban", "user"];
 
 /// A summary such as `changed role sensor (rules); added user bob`.
 pub fn of(edits: &[Edit], base: &Base) -> String {
@@ -48,6 +49,8 @@ fn describe(edit: &Edit, base: &Base) -> String {
             ("policy", _, Some(value)) | ("token", "role", Some(value)) => {
                 Some(format!("{key} = {}", value.as_str()?))
             }
+            ("flow", "paused", None) => Some("resumed".to_owned()),
+            ("flow", "ending", None) => Some("no longer ending".to_owned()),
             ("user", "disabled", None) => Some("enabled".to_owned()),
             _ => old.map(|_| key.clone()),
         }

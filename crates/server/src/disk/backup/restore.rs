@@ -172,6 +172,7 @@ impl Places<'_> {
     fn put_control(&self, mark: &AppliedMark, records: Vec<(Bytes, Bytes)>) -> Result<(), RestoreFileError> {
         let failed = |source: RestoreError| VerifyError::Records { group: CONTROL.0, source };
         let mut control = Control::restore(LogIndex(mark.index), records).map_err(failed)?;
+        control.end_history(self.summary.cuts.values().copied().map(LogIndex).collect());
         control.take_leave(Incarnation(self.summary.incarnation));
         self.checkpoints.put_chunk(CONTROL.0, control.records().collect())?;
         Ok(())

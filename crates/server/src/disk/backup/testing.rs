@@ -211,6 +211,7 @@ impl OldCluster {
             receive_max,
             principal: text("").into(),
             will,
+            positions: false,
         };
         let effects = self.command(home_partition(client, PARTITIONS), connect);
         let connected = effects.iter().find_map(|effect| match effect {

@@ -73,6 +73,9 @@ pub struct Summary {
     /// The node identity that the cluster gave last.
     #[serde(skip)]
     pub last_node: u64,
+    /// The last entry that each partition had applied, by its number.
+    #[serde(skip)]
+    pub cuts: BTreeMap<u32, u64>,
 }
 
 /// A backup cannot be restored.
@@ -219,6 +222,7 @@ fn verify_content<R: Read>(mut content: BackupContent<R>, head: &BackupHead) -> 
             Part::Records(some) => records.extend(some),
             Part::Mark(mark) => {
                 verifier.group(group, &mark, &std::mem::take(&mut bodies), std::mem::take(&mut records))?;
+                verifier.summary.cuts.extend((group != CONTROL.0).then_some((group, mark.index)));
             }
         }
     }

@@ -262,6 +262,34 @@ catalog! {
         INFLIGHT_MESSAGES = Gauge "quorate_inflight_messages" []
             "messages in flight, or held for an offline session";
     }
+    "Flows" {
+        FLOW_BACKLOG_MESSAGES = Gauge "quorate_flow_backlog_messages" ["flow"]
+            "messages that a flow has not written yet";
+        FLOW_BACKLOG_RATIO = Gauge "quorate_flow_backlog_ratio" ["flow"]
+            "how full a flow's queue is, from 0 to 1";
+        FLOW_LAG = Gauge "quorate_flow_lag_seconds" ["flow"]
+            "age of the oldest message that a flow has not written";
+        FLOW_DROPPED = Counter "quorate_flow_dropped_total" ["flow"]
+            "messages that a full backlog dropped since the flow began";
+        FLOW_REFUSED = Counter "quorate_flow_refused_total" ["flow"]
+            "publishes that a full backlog refused since the flow began";
+        FLOW_HAS_WORKER = Gauge "quorate_flow_has_worker" ["flow"]
+            "1 while a worker has the flow's session";
+        FLOW_PAUSED = Gauge "quorate_flow_paused" ["flow"]
+            "1 while the flow is paused";
+        FLOW_MESSAGES = Counter "quorate_flow_messages_total" ["flow", "outcome"]
+            "messages that workers connected to this node settled: `row`, `dead`, `left_out` by a condition, or `repeated` and skipped";
+        FLOW_QOS0 = Counter "quorate_flow_qos0_total" ["flow", "outcome"]
+            "QoS 0 messages that reached those workers: `written` or `dropped`";
+        FLOW_GAPS = Counter "quorate_flow_gaps_total" ["flow"]
+            "times that those workers found a database without commits that it had confirmed";
+        FLOW_WORKER_STATE = Gauge "quorate_flow_worker_state" ["flow", "state"]
+            "1 for the state of the worker: `running`, `retrying` or `stopped`";
+        FLOW_DEAD_LETTERS = Gauge "quorate_flow_dead_letters" ["flow"]
+            "dead letters of the flow in its database";
+        FLOW_REPLICA_DIFFERENCES = Gauge "quorate_flow_replica_differences" ["flow"]
+            "differences between the flow's table on a SQL Server replica and on the primary";
+    }
     "Process and disk" {
         BUILD_INFO = Gauge "quorate_build_info" ["version"]
             "always 1; the label gives the version";

@@ -154,7 +154,7 @@ impl Text {
     }
 
     /// One value; the labels have these texts, in the order of the catalogue.
-    pub fn sample(&mut self, metric: &Metric, labels: &[&str], value: u64) {
+    pub fn sample(&mut self, metric: &Metric, labels: &[&str], value: impl std::fmt::Display) {
         debug_assert_eq!(labels.len(), metric.labels.len(), "{}", metric.name);
         let mut shown = String::new();
         for (label, text) in metric.labels.iter().zip(labels) {

@@ -103,6 +103,7 @@ fn inflight_is_told_by_what_it_waits_for() {
         receive_max: 1,
         principal: text("").into(),
         will: None,
+        positions: false,
     };
     group.one(again);
     let found = detail(&group, "c");

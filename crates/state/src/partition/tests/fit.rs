@@ -49,8 +49,16 @@ fn finish(pair: &mut Pair) -> usize {
             else {
                 unreachable!()
             };
-            let again =
-                Command::Connect { client_id, owner: NEW, clean_start, expiry, receive_max, principal, will };
+            let again = Command::Connect {
+                client_id,
+                owner: NEW,
+                clean_start,
+                expiry,
+                receive_max,
+                principal,
+                will,
+                positions: false,
+            };
             let effects = pair.groups[at].one(again);
             let held = held(&effects).unwrap();
             waiting.extend(deliveries(&effects).into_iter().map(|deliver| (at, held, deliver)));

@@ -87,6 +87,7 @@ impl World {
             receive_max: self.random.below(8) as u16,
             principal: self.identity(),
             will: self.will(),
+            positions: false,
         }
     }
 

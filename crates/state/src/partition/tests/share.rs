@@ -295,6 +295,7 @@ fn transient_session_takes_part_and_leaves_with_its_connection() {
         receive_max: 10,
         principal: text("").into(),
         will: None,
+        positions: false,
     };
     let held = held(&pair.groups[0].one(connect(1))).unwrap();
     let plain = pair.groups[0].subscribe(held, &[crate::testing::wanted("t")]);

@@ -158,6 +158,7 @@ impl World {
             receive_max: 1 + self.random.below(8) as u16,
             principal: text("").into(),
             will: None,
+            positions: false,
         };
         let at = place(client);
         let before = self.pair.groups[at].machine.session_by_client(&client.to_string());

@@ -43,6 +43,7 @@ fn session_in_place_says_what_waits_and_since_which_entry() {
         receive_max: 1,
         principal: text("").into(),
         will: None,
+        positions: false,
     };
     group.one(again);
     let found = group.machine.walk(Bound::Unbounded).next().unwrap();

@@ -52,6 +52,7 @@ impl Client {
             receive_max: 10,
             principal: nobody(),
             will: Some(Will { delay_s, message: message("w", &self.conn.to_string()) }),
+            positions: false,
         });
         self.held = held(&effects).unwrap();
         let [Reply::Connected { owes_wills, .. }] = replies(&effects)[..] else { panic!() };
@@ -283,6 +284,7 @@ fn session_belongs_to_who_proved_it() {
             receive_max: 10,
             principal: principal.clone(),
             will: None,
+            positions: false,
         };
         group.one(connect(1, &first));
         let resumed = held(&group.one(connect(2, &second)));

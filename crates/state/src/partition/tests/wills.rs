@@ -23,6 +23,7 @@ fn connect_with(conn: u64, expiry: SessionExpiry, clean_start: bool, delay_s: Op
         receive_max: 10,
         principal: text("").into(),
         will,
+        positions: false,
     }
 }
 
@@ -180,6 +181,7 @@ fn will_of_a_connection_that_was_taken_over_is_due_when_its_node_dies() {
         receive_max,
         principal,
         will: None,
+        positions: false,
     });
     assert_eq!(dying.due(), [""; 0]);
     let down = Command::NodeDown { node: NODE, incarnation: Incarnation(1) };

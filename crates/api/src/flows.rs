@@ -1,0 +1,196 @@
+//! `/v1/flows`: what each flow does, and why one stands still. Also what a flow's worker reports to its node.
+//!
+//! Invariants: nothing here holds a connection string. See: docs/operations/flows.md.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// Response to `GET /v1/flows`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct FlowList {
+    /// All flows, in the order of their names.
+    pub flows: Vec<FlowStatus>,
+}
+
+/// One flow.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct FlowStatus {
+    /// Its name.
+    pub name: String,
+    /// What it is doing.
+    pub state: FlowState,
+    /// Why it writes nothing, and what to do about that.
+    pub reason: Option<String>,
+    /// Its topic filters.
+    pub topics: Vec<String>,
+    /// `postgres` or `mssql`.
+    pub engine: String,
+    /// Its table, with the schema if the definition names one.
+    pub table: String,
+    /// The node to which its worker is connected.
+    pub node: Option<String>,
+    /// The home partition of its session.
+    pub partition: u32,
+    /// The cluster's history, in 16 hexadecimal digits.
+    pub history: String,
+    /// The histories from which the cluster was restored, the parent first.
+    pub ancestors: Vec<Ancestor>,
+    /// What waits for it; absent when its partition does not answer, or has lost its session.
+    pub backlog: Option<FlowBacklog>,
+    /// Rows that its worker has written per second, lately.
+    pub rows_per_second: u64,
+    /// Its dead letters in the database; absent until a worker has counted them.
+    pub dead_letters: Option<u64>,
+    /// What its workers have done since their nodes started.
+    pub counts: FlowCounts,
+    /// The last time that the database came back without confirmed commits, since the nodes started.
+    pub gap: Option<Gap>,
+    /// How the table on a SQL Server replica differs from that on the primary.
+    pub replica_differences: Vec<String>,
+}
+
+/// What a flow is doing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum FlowState {
+    /// No worker has its session, or the worker has not reached the database yet.
+    #[default]
+    Waiting,
+    /// It writes what arrives.
+    Running,
+    /// The database has trouble that passes by itself.
+    Retrying,
+    /// Somebody has to act.
+    Stopped,
+    /// An operator has paused it.
+    Paused,
+    /// It takes no new messages, writes what waits, and is about to be removed.
+    Ending,
+}
+
+/// An earlier history.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Ancestor {
+    /// The history, in 16 hexadecimal digits.
+    pub history: String,
+    /// The last entry of the flow's partition that the next history has too.
+    pub index: u64,
+}
+
+/// The messages that a flow has not written yet.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FlowBacklog {
+    /// Messages, including those that its worker has and has not acknowledged.
+    pub messages: u64,
+    /// Their bytes.
+    pub bytes: u64,
+    /// How many may be queued.
+    pub messages_max: u64,
+    /// How many bytes may be queued.
+    pub bytes_max: u64,
+    /// How full the queue is, by messages or by bytes, whichever is more.
+    pub percent: u64,
+    /// Whether a full queue drops its oldest messages. Otherwise it refuses publishers.
+    pub drops: bool,
+    /// The age of the oldest message in milliseconds: 0 without any, and absent when it is not known.
+    pub lag_ms: Option<u64>,
+    /// Messages dropped since the flow began.
+    pub dropped: u64,
+    /// Publishes refused since the flow began.
+    pub refused: u64,
+    /// The last position that a worker has acknowledged, in 24 hexadecimal digits.
+    pub position: String,
+}
+
+/// What became of messages.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct FlowCounts {
+    /// Written as rows.
+    pub rows: u64,
+    /// Written as dead letters.
+    pub dead: u64,
+    /// Left out by a condition.
+    pub left_out: u64,
+    /// Delivered again after they had been written, and skipped.
+    pub repeated: u64,
+    /// How many of the rows and dead letters came with QoS 0.
+    pub qos0_written: u64,
+    /// Messages of QoS 0 that reached a worker and were given up.
+    pub qos0_dropped: u64,
+}
+
+/// Acknowledged messages that the database has lost.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Gap {
+    /// The last position that the database still had.
+    pub after: String,
+    /// The last position that it had confirmed.
+    pub through: String,
+}
+
+/// Response to `DELETE /v1/flows/{name}`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FlowRemoval {
+    /// Whether the flow is gone. If not, it is ending: repeat the request.
+    pub removed: bool,
+    /// Messages that still wait or, once the flow is gone, that were dropped with it.
+    pub messages: u64,
+}
+
+/// What a worker publishes to its node when it has news.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct WorkerReport {
+    /// How its writing goes.
+    pub state: FlowState,
+    /// Why it writes nothing.
+    pub reason: Option<String>,
+    /// What it has done since its last report.
+    pub counts: FlowCounts,
+    /// Rows per second since its last report.
+    pub rows_per_second: u64,
+    /// The flow's dead letters in the database.
+    pub dead_letters: Option<u64>,
+    /// A gap that it has found since its last report.
+    pub gap: Option<Gap>,
+    /// How the replica's table differs from the primary's.
+    pub replica_differences: Vec<String>,
+}
+
+impl FlowState {
+    /// All states.
+    pub const ALL: [FlowState; 6] = [
+        FlowState::Waiting,
+        FlowState::Running,
+        FlowState::Retrying,
+        FlowState::Stopped,
+        FlowState::Paused,
+        FlowState::Ending,
+    ];
+
+    /// Its name in JSON and in metrics.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            FlowState::Waiting => "waiting",
+            FlowState::Running => "running",
+            FlowState::Retrying => "retrying",
+            FlowState::Stopped => "stopped",
+            FlowState::Paused => "paused",
+            FlowState::Ending => "ending",
+        }
+    }
+}
+
+impl FlowCounts {
+    /// Adds other counts to these.
+    pub fn add(&mut self, other: FlowCounts) {
+        let FlowCounts { rows, dead, left_out, repeated, qos0_written, qos0_dropped } = other;
+        self.rows = self.rows.saturating_add(rows);
+        self.dead = self.dead.saturating_add(dead);
+        self.left_out = self.left_out.saturating_add(left_out);
+        self.repeated = self.repeated.saturating_add(repeated);
+        self.qos0_written = self.qos0_written.saturating_add(qos0_written);
+        self.qos0_dropped = self.qos0_dropped.saturating_add(qos0_dropped);
+    }
+}

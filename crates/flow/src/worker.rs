@@ -1,0 +1,94 @@
+//! A worker: the process that takes a flow's session when it is free, and writes its messages.
+//!
+//! Owns: asking for the session, at one broker after another. Does not: choose among workers; the session's partition gives it to
+//! the first that asks while it has no connection.
+//! Invariants: a worker knows nothing of a flow but what CONNACK has told it, so it never writes by an old definition.
+//! Limits: see `limits`. Spec: contract D16. See: docs/decisions/0058-flow-sessions.md.
+
+mod handshake;
+mod inbox;
+mod limits;
+mod news;
+mod turn;
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_client::{Backoff, CONNECT_WAIT_MAX, ClientError, ClientTls, Connection, Route, text, unique};
+use quorate_codec::{ReasonCode, Text};
+use tokio::time::{Instant, sleep};
+
+use limits::{ASK_AGAIN_MAX, ASK_AGAIN_MIN};
+use news::News;
+
+/// Which flow, and how to reach the cluster.
+pub struct Settings {
+    /// The flow's name.
+    pub name: String,
+    /// Brokers, which are tried in turn.
+    pub routes: Vec<Route>,
+    /// TLS for those reached over TCP.
+    pub tls: Option<ClientTls>,
+    /// The user that the flow names as its `worker`.
+    pub user: Option<Text>,
+    /// That user's password.
+    pub password: Option<Bytes>,
+}
+
+/// The cluster will not let this process work the flow, however often it asks.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot work flow {flow}: {why}")]
+pub struct Refused {
+    flow: String,
+    why: String,
+}
+
+/// Works a flow whenever no other process does, until the future is dropped.
+///
+/// # Errors
+/// The flow is not defined, the login is refused, or this program cannot read the definition.
+pub async fn run(settings: Settings) -> Result<Infallible, Refused> {
+    let flow = settings.name.as_str();
+    let refused = |why: String| Refused { flow: flow.to_owned(), why };
+    let connect = handshake::connect(&settings, text(&format!("flow/{flow}")).map_err(refused)?);
+    let mut backoff = Backoff::new(ASK_AGAIN_MIN, ASK_AGAIN_MAX, unique());
+    let (mut news, mut unreached) = (News::new(flow, Instant::now()), 0);
+    for route in settings.routes.iter().cycle() {
+        let opened = Connection::open_by(route, settings.tls.as_ref(), &connect, CONNECT_WAIT_MAX).await;
+        unreached =
+            if matches!(opened, Ok(_) | Err(ClientError::Refused { .. })) { 0 } else { unreached + 1 };
+        let pause = match opened {
+            Ok((connection, connack)) => {
+                let assignment = handshake::assignment(flow, &connack).map_err(refused)?;
+                let epoch = assignment.session.epoch;
+                if news.is_calm() {
+                    tracing::info!(flow, epoch, broker = %route, "this process works the flow");
+                }
+                turn::work(connection, &assignment, &mut news).await.unwrap_or_else(|error| {
+                    tracing::info!(flow, epoch, %error, "this process has lost the flow's session");
+                    // A changed definition ends the connection too, and then the session is free.
+                    backoff.pause(Duration::MAX)
+                })
+            }
+            Err(ClientError::Refused { reason: ReasonCode::CLIENT_IDENTIFIER_NOT_VALID, .. }) => {
+                backoff.pause(Duration::ZERO)
+            }
+            Err(error @ ClientError::Refused { .. }) => {
+                return Err(refused(format!(
+                    "{error}; the flow must exist, and name this user as its `worker`"
+                )));
+            }
+            Err(error) => {
+                // Once, when no broker has answered for some rounds: a node that starts or stops turns everybody away.
+                if unreached == 8 * settings.routes.len() {
+                    let cause = std::error::Error::source(&error).map(ToString::to_string);
+                    tracing::warn!(flow, %error, cause, "cannot reach a broker; still trying");
+                }
+                backoff.pause(Duration::ZERO)
+            }
+        };
+        sleep(pause).await;
+    }
+    Err(refused("no broker is named".to_owned()))
+}

@@ -1,0 +1,94 @@
+//! How a worker asks for a flow's session, and what CONNACK tells it.
+//!
+//! Owns: the user properties of both packets. Does not: connect.
+//! See: docs/decisions/0058-flow-sessions.md.
+
+use quorate_codec::{ConnAck, Connect, ProtocolVersion, Text};
+
+use super::Settings;
+use super::limits::KEEP_ALIVE_S;
+use crate::definition::Flow;
+use crate::position::Position;
+use crate::writer::Session;
+
+const FLOW: &str = "quorate-flow";
+const SESSION: &str = "quorate-session";
+
+/// What a worker gets with the session.
+#[derive(Debug)]
+pub struct Assignment {
+    pub flow: Flow,
+    pub session: Session,
+    /// The last position that any worker has acknowledged.
+    pub acknowledged: Position,
+}
+
+/// The CONNECT of a worker. Another kind of broker would take it for that of a session that ends with it.
+pub fn connect(settings: &Settings, client_id: Text) -> Connect {
+    Connect {
+        version: ProtocolVersion::V5,
+        bridge: false,
+        clean_start: false,
+        keep_alive_s: KEEP_ALIVE_S,
+        client_id,
+        will: None,
+        username: settings.user.clone(),
+        password: settings.password.clone(),
+        session_expiry_s: None,
+        receive_max: None,
+        packet_bytes_max: None,
+        topic_alias_max: None,
+        request_response_information: None,
+        request_problem_information: None,
+        authentication_method: None,
+        authentication_data: None,
+        user_properties: vec![(Text::from_static(FLOW), Text::from_static("1"))],
+    }
+}
+
+/// Reads the CONNACK, or says why this program cannot work the flow.
+pub fn assignment(name: &str, connack: &ConnAck) -> Result<Assignment, String> {
+    let property = |wanted: &str| {
+        let found = connack.properties.user_properties.iter().find(|(name, _)| name.as_str() == wanted);
+        found
+            .map(|(_, value)| value.as_str())
+            .ok_or("the broker does not know flows; is it Quorate 0.3 or later?")
+    };
+    let document = serde_json::from_str(property(FLOW)?).map_err(|_| "the flow's definition is not JSON")?;
+    let flow = Flow::read(name, &document).map_err(|problems| {
+        let first = problems.first().map(ToString::to_string).unwrap_or_default();
+        format!("this program cannot read the flow's definition; run the version of the nodes ({first})")
+    })?;
+    let (session, acknowledged) =
+        session(property(SESSION)?).ok_or("the broker's description of the session is malformed")?;
+    Ok(Assignment { flow, session, acknowledged })
+}
+
+/// Reads `KEY=VALUE` pairs. A later broker may add keys.
+fn session(text: &str) -> Option<(Session, Position)> {
+    let value = |key: &str| text.split(' ').find_map(|pair| pair.strip_prefix(key)?.strip_prefix('='));
+    let session = Session {
+        history: value("history")?.parse().ok()?,
+        partition: value("partition")?.parse().ok()?,
+        epoch: value("epoch")?.parse().ok()?,
+    };
+    Some((session, value("acknowledged")?.parse().ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::position::History;
+
+    #[test]
+    fn session_is_read_whatever_else_is_said_and_never_guessed() {
+        let text = "history=00000000000000ab partition=3 epoch=7 acknowledged=000000000000000900000100 parent=00000000000000aa:5";
+        let expected = Session { history: History(0xab), partition: 3, epoch: 7 };
+        assert_eq!(session(text), Some((expected, Position { index: 9, offset: 256 })));
+        for (right, wrong) in
+            [("epoch=7", "epochs=7"), ("partition=3", "partition=x"), ("=00000000000000ab", "=ab")]
+        {
+            assert_eq!(session(&text.replace(right, wrong)), None, "{wrong}");
+        }
+    }
+}

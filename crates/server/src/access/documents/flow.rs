@@ -1,0 +1,115 @@
+//! The document of a flow, and the session that it asks for.
+//!
+//! Does not: know the keys; `quorate_flow::definition` does.
+//! Invariants: a document without `paused` keeps the stored value, so applying a file never resumes a flow by accident.
+
+use quorate_codec::Text;
+use quorate_flow::definition::limits::FLOW_DOCUMENT_BYTES_MAX;
+use quorate_flow::definition::{Flow, Full, Problem};
+use quorate_node::client::FlowEntry;
+use quorate_state::flow::{CLIENT_ID_PREFIX, FlowBacklog, FlowTerms};
+use serde_json::Value;
+
+use crate::access::documents::fields::{Flaw, Read};
+use crate::access::documents::subject::plain;
+
+/// The kind of these definitions.
+pub const KIND: &str = "flow";
+
+/// A flow with its document.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FlowDefinition {
+    /// What it means.
+    pub flow: Flow,
+    /// What is stored and shown.
+    pub document: Value,
+    /// What a worker's connection needs.
+    pub entry: FlowEntry,
+}
+
+/// The client identifier of a flow's session.
+pub fn client_id(name: &str) -> Text {
+    Text::parse(&format!("{CLIENT_ID_PREFIX}{name}")).unwrap_or_default()
+}
+
+/// Reads a document that replaces `stored`.
+pub fn read(name: &str, document: &Value, stored: Option<&Value>) -> Read<FlowDefinition> {
+    let mut document = document.clone();
+    if let Some(table) = document.as_object_mut() {
+        if let Some(paused) = stored.and_then(|stored| stored.get("paused")) {
+            table.entry("paused").or_insert_with(|| paused.clone());
+        }
+        table.retain(|key, value| {
+            !(matches!(key.as_str(), "paused" | "ending") && *value == Value::Bool(false))
+        });
+    }
+    document.sort_all_objects();
+    let flow =
+        Flow::read(name, &document).map_err(|problems| problems.into_iter().map(flaw).collect::<Vec<_>>())?;
+    if let Some(Err(flaw)) = flow.worker.as_deref().map(plain) {
+        return Err(Flaw { path: vec!["worker".to_owned()], ..flaw }.into());
+    }
+    let json = document.to_string();
+    if json.len() > FLOW_DOCUMENT_BYTES_MAX {
+        let message = format!("the definition is longer than {FLOW_DOCUMENT_BYTES_MAX} bytes");
+        return Err(Flaw::new(message, "divide the topics or columns among several flows").into());
+    }
+    let json = Text::parse(&json).map_err(|error| Flaw::new(error.to_string(), "remove that character"))?;
+    let entry = FlowEntry { document: json, worker: flow.worker.as_deref().map(Box::from) };
+    Ok(FlowDefinition { flow, document, entry })
+}
+
+/// What a flow asks of its session.
+pub fn terms(flow: &Flow) -> FlowTerms {
+    FlowTerms {
+        filters: if flow.ending { Vec::new() } else { flow.topics.clone() },
+        retained: flow.retained,
+        backlog: FlowBacklog {
+            messages_max: flow.backlog.messages.map(u64::from),
+            drops: flow.backlog.full == Full::Drop,
+        },
+    }
+}
+
+/// A flow's problems end in their advice.
+fn flaw(Problem { path, message }: Problem) -> Flaw {
+    let (message, hint) = message.split_once("; ").unwrap_or((&message, "correct the definition"));
+    Flaw { path, ..Flaw::new(message, hint) }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn document(more: Value) -> Value {
+        let mut document = json!({
+            "from": { "topics": ["plant/#"] },
+            "to": { "postgres": "env:DATABASE_URL", "table": "readings" },
+            "columns": { "line": "topic:2" },
+        });
+        document.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+        document
+    }
+
+    #[test]
+    fn file_keeps_a_flow_paused_and_calls_its_removal_off() {
+        let stored = read("f", &document(json!({ "paused": true, "ending": true })), None).unwrap();
+        assert!(terms(&stored.flow).filters.is_empty());
+        let applied = read("f", &document(json!({})), Some(&stored.document)).unwrap();
+        assert_eq!((applied.flow.paused, terms(&applied.flow).filters.len()), (true, 1));
+        let resumed = read("f", &document(json!({ "paused": false })), Some(&applied.document)).unwrap();
+        assert_eq!(resumed, read("f", &document(json!({})), None).unwrap());
+    }
+
+    #[test]
+    fn problem_has_its_place_and_its_advice() {
+        let flaws = read("f", &document(json!({ "retaind": true })), None).unwrap_err();
+        assert_eq!(
+            (&flaws[0].path[..], flaws[0].hint.as_str()),
+            (&["retaind".to_owned()][..], "did you mean `retained`?")
+        );
+        assert_eq!(read("f", &document(json!({ "worker": "" })), None).unwrap_err()[0].path, ["worker"]);
+    }
+}

@@ -1,0 +1,150 @@
+//! What a partition knows of a flow: the terms of its session, and how far it has come.
+//!
+//! Owns: both, and their bytes. Does not: read a definition or change a session; see `partition::flow`.
+//! Invariants: topics are covered only while the flow awaits retained messages.
+//! Limits: `FLOW_COVERED_TOPICS_MAX`. See: docs/decisions/0058-flow-sessions.md.
+
+use std::collections::BTreeSet;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use quorate_codec::{Text, TopicFilter};
+
+use crate::ids::{LogIndex, MessagePosition};
+use crate::limits::FLOW_COVERED_TOPICS_MAX;
+use crate::wire::{DecodeError, Reader, put_count, put_text};
+
+/// What the client identifier of a flow's session begins with. The flow's name follows.
+pub const CLIENT_ID_PREFIX: &str = "flow/";
+
+/// The session that a flow is to have.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct FlowSession {
+    /// Its client identifier.
+    pub client_id: Text,
+    /// `None` ends it.
+    pub terms: Option<FlowTerms>,
+}
+
+/// What a flow's definition asks of its session.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub struct FlowTerms {
+    /// Its subscriptions.
+    pub filters: Vec<TopicFilter>,
+    /// A new subscription also gets the retained messages.
+    pub retained: bool,
+    /// The bound of its queue.
+    pub backlog: FlowBacklog,
+}
+
+/// How many messages may be queued for a flow, and what happens then.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct FlowBacklog {
+    /// `None` for as many as any session may have.
+    pub messages_max: Option<u64>,
+    /// The oldest messages make room. Otherwise publishers are refused.
+    pub drops: bool,
+}
+
+/// The part of a session that makes it a flow's.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub(crate) struct Flow {
+    pub(crate) backlog: FlowBacklog,
+    /// The last message that a worker has acknowledged. A database that has less has lost commits.
+    pub(crate) acknowledged: MessagePosition,
+    /// Some subscription has yet to get its retained messages.
+    pub(crate) awaits_retained: bool,
+    /// Topics whose retained message the flow must not get: it has that one, or a newer one.
+    covered: BTreeSet<Box<str>>,
+    /// Those of them that the checkpoint lacks.
+    unsaved: Vec<Box<str>>,
+}
+
+impl Flow {
+    /// Notes that the flow gets a message on this topic. Returns whether it is the first since it awaits retained ones.
+    pub(crate) fn cover(&mut self, topic: &str) -> bool {
+        if !self.awaits_retained || self.covered.contains(topic) {
+            return false;
+        }
+        if self.covered.len() < FLOW_COVERED_TOPICS_MAX {
+            self.covered.insert(topic.into());
+            self.unsaved.push(topic.into());
+        }
+        true
+    }
+
+    pub(crate) fn covered(&self) -> impl Iterator<Item = &str> {
+        self.covered.iter().map(|topic| &**topic)
+    }
+
+    pub(crate) fn restore_covered(&mut self, topic: &str) {
+        self.covered.insert(topic.into());
+    }
+
+    pub(crate) fn take_unsaved(&mut self) -> Vec<Box<str>> {
+        std::mem::take(&mut self.unsaved)
+    }
+
+    /// Stops awaiting retained messages. Returns the topics that were covered.
+    pub(crate) fn stop_awaiting(&mut self) -> BTreeSet<Box<str>> {
+        (self.awaits_retained, self.unsaved) = (false, Vec::new());
+        std::mem::take(&mut self.covered)
+    }
+
+    /// Content of its checkpoint record. Each covered topic has a record of its own.
+    pub(crate) fn record(&self) -> Vec<u8> {
+        let mut out = BytesMut::new();
+        self.backlog.encode(&mut out);
+        put_position(&mut out, self.acknowledged);
+        out.put_u8(u8::from(self.awaits_retained));
+        out.into()
+    }
+
+    pub(crate) fn of_record(content: &Bytes) -> Result<Self, DecodeError> {
+        let mut reader = Reader::new(content);
+        let (backlog, acknowledged) = (FlowBacklog::read(&mut reader)?, position(&mut reader)?);
+        let flow = Self { backlog, acknowledged, awaits_retained: reader.flag()?, ..Self::default() };
+        reader.done().map(|()| flow)
+    }
+}
+
+impl FlowSession {
+    pub(crate) fn encode(&self, out: &mut BytesMut) {
+        put_text(out, self.client_id.as_str());
+        out.put_u8(u8::from(self.terms.is_some()));
+        let Some(FlowTerms { filters, retained, backlog }) = &self.terms else { return };
+        put_count(out, filters.len());
+        filters.iter().for_each(|filter| put_text(out, filter.as_str()));
+        out.put_u8(u8::from(*retained));
+        backlog.encode(out);
+    }
+
+    pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let client_id = reader.text()?;
+        if !reader.flag()? {
+            return Ok(Self { client_id, terms: None });
+        }
+        let filters = (0..reader.length()?).map(|_| reader.topic_filter()).collect::<Result<_, _>>()?;
+        let terms = FlowTerms { filters, retained: reader.flag()?, backlog: FlowBacklog::read(reader)? };
+        Ok(Self { client_id, terms: Some(terms) })
+    }
+}
+
+impl FlowBacklog {
+    fn encode(self, out: &mut BytesMut) {
+        out.put_u64_le(self.messages_max.unwrap_or(0));
+        out.put_u8(u8::from(self.drops));
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(Self { messages_max: Some(reader.u64()?).filter(|most| *most > 0), drops: reader.flag()? })
+    }
+}
+
+pub(crate) fn put_position(out: &mut BytesMut, position: MessagePosition) {
+    out.put_u64_le(position.index.0);
+    out.put_u32_le(position.offset);
+}
+
+pub(crate) fn position(reader: &mut Reader<'_>) -> Result<MessagePosition, DecodeError> {
+    Ok(MessagePosition { index: LogIndex(reader.u64()?), offset: reader.u32()? })
+}
