@@ -35,6 +35,9 @@ fn try_sub(operator: &mut Operator, command: &Command, topic: &str, peer: &mut R
     if !command.has("-E") {
         sub.until("a message", |sub| sub.stdout().contains(if is_system { "\n" } else { "sample" }));
     }
+    if command.has("quorate-position") {
+        assert!(sub.stdout().starts_with("quorate-position:"), "{}", sub.transcript());
+    }
     if exits {
         sub.until("the last message", |sub| {
             publish();

@@ -4,12 +4,14 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 /// Commands whose next word is part of the name.
-pub const GROUPS: [&str; 16] = [
+pub const GROUPS: [&str; 18] = [
     "ban",
     "cert",
     "cluster",
     "config",
+    "dead",
     "explain",
+    "flow",
     "front-door",
     "import",
     "issuer",

@@ -16,11 +16,13 @@ use quorate_tests::binary;
 
 use crate::operator::Running;
 use crate::{
-    Scenario, access, front_door, machine, programs, recovery, runs_by_default, setup, sources, systemd, tour,
+    Scenario, access, flow_tour, front_door, machine, programs, recovery, runs_by_default, setup, sources,
+    systemd, tour,
 };
 
 const SCENARIOS: &[&Scenario] = &[
     &access::WALK,
+    &flow_tour::TOUR,
     &front_door::HAPROXY_CHECK,
     &front_door::NGINX_CHECK,
     &machine::BACKLOG,
@@ -64,8 +66,8 @@ const NOT_RUN: [(&str, &str); 4] = [
 /// Programs that are recognised in prose and in hints.
 const PROGRAMS: &str = "apt apt-get cargo chgrp chmod chown chronyc cp curl df dig dmesg docker dpkg du fstrim haproxy helm \
     iostat ip iptables journalctl jq keepalived kill kubectl ln ls lsof mkdir mosquitto mosquitto_passwd mosquitto_pub \
-    mosquitto_rr mosquitto_sub mount mv nc nft nginx npm npx openssl pgrep ping pip pkill podman prlimit promtool python3 rm \
-    rsync scp setcap ss ssh sudoedit sysctl systemctl systemd-analyze tar timedatectl ulimit umount wget";
+    mosquitto_rr mosquitto_sub mount mv nc nft nginx npm npx openssl pg_ctl pgrep ping pip pkill podman prlimit promtool psql \
+    python3 rm rsync scp setcap ss ssh sudoedit sysctl systemctl systemd-analyze tar timedatectl ulimit umount wget";
 
 /// Words of the shell that begin no command, and programs that only pass text along.
 const PLUMBING: &str = "cat cd cut done echo export fi for head printf sleep tail tr umask unset";

@@ -33,7 +33,7 @@ pub const BIND: Scenario =
 const DOCTOR_PAGE: &str = "docs/operations/doctor.md";
 
 /// Runs a program as the user `nobody`.
-const AS_NOBODY: &str = "setpriv --reuid 65534 --regid 65534 --clear-groups";
+pub const AS_NOBODY: &str = "setpriv --reuid 65534 --regid 65534 --clear-groups";
 
 /// Runs a script and then `doctor`. Returns the hint of the finding with this code, if there is one.
 fn hint(shell: &mut Shell, wrapper: &str, script: &str, config: &str, code: &str) -> Option<String> {

@@ -9,6 +9,8 @@ mod access;
 mod clients;
 mod command;
 mod container;
+mod flow_tour;
+mod flows;
 mod foreign;
 mod front_door;
 mod inspection;
@@ -32,10 +34,11 @@ struct Scenario {
     commands: &'static [&'static str],
 }
 
-const SCENARIOS: [&Scenario; 13] = [
+const SCENARIOS: [&Scenario; 14] = [
     &access::ACCESS,
     &clients::CLIENTS,
     &clients::LOAD,
+    &flows::FLOWS,
     &front_door::HAPROXY,
     &front_door::NGINX,
     &inspection::INSPECTION,

@@ -13,13 +13,15 @@ use crate::command::Command;
 use crate::sources::{self, Advice, VALUE};
 
 /// Commands that do not use the admin API.
-const WITHOUT_ADMIN: [&str; 16] = [
+const WITHOUT_ADMIN: [&str; 18] = [
     "bench",
     "cert",
     "completions",
     "config",
     "dev",
     "doctor",
+    "flow run",
+    "flow tables",
     "help",
     "issuer",
     "man",
@@ -33,10 +35,13 @@ const WITHOUT_ADMIN: [&str; 16] = [
 ];
 
 /// Commands that ask for confirmation.
-const ASKING: [&str; 7] = [
+const ASKING: [&str; 10] = [
     "cluster limits",
     "cluster remove",
     "cluster replace",
+    "flow adopt",
+    "flow dead drop",
+    "flow remove",
     "retained delete",
     "role remove",
     "sessions purge",

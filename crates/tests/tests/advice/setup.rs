@@ -22,8 +22,8 @@ pub const TOKEN: Scenario = Scenario {
 };
 
 /// Tables of a file of definitions, which is no configuration.
-pub const DEFINITIONS: [&str; 8] =
-    ["[ban.", "[grant.", "[issuer.", "[policy", "[role.", "[token.", "[topic.", "[user."];
+pub const DEFINITIONS: [&str; 9] =
+    ["[ban.", "[flow.", "[grant.", "[issuer.", "[policy", "[role.", "[token.", "[topic.", "[user."];
 
 /// Restarts a single node with one more listener.
 pub fn add_listener(cluster: &mut Cluster, port: u16, keys: &str) {
