@@ -25,6 +25,11 @@ fn find() -> Result<PathBuf> {
         ensure!(named.exists(), "QUORATE_BIN is {}, which does not exist", named.display());
         return Ok(named);
     }
+    built("quorate", "quorate")
+}
+
+/// Brings a program of the workspace up to date, in the profile and target folder of the tests.
+pub(crate) fn built(package: &str, program: &str) -> Result<PathBuf> {
     // A test runs as TARGET/PROFILE/deps/NAME-HASH.
     let test = std::env::current_exe().context("find the running test")?;
     let profile_dir = test.ancestors().nth(2).context("a test lies in a profile's folder")?;
@@ -35,11 +40,11 @@ fn find() -> Result<PathBuf> {
     };
     let status = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
         .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."))
-        .args(["build", "--quiet", "--package", "quorate", "--profile", profile, "--target-dir"])
+        .args(["build", "--quiet", "--package", package, "--profile", profile, "--target-dir"])
         .arg(target_dir)
         .stdin(Stdio::null())
         .status()
         .context("start cargo build")?;
-    ensure!(status.success(), "cargo build of the program ended with {status}");
-    Ok(profile_dir.join("quorate"))
+    ensure!(status.success(), "cargo build of {program} ended with {status}");
+    Ok(profile_dir.join(program))
 }

@@ -2,7 +2,8 @@
 //!
 //! Owns: starting, killing and restarting nodes ([`Cluster`]), one node with a configuration of its own ([`Serve`]); faults of
 //! the machine under it ([`fault`]); clients of a library ([`client`], [`load`]) and by hand
-//! ([`raw`]); users and logins ([`access`], [`credentials`]); the judgement over a load ([`audit`]). The tests are in `tests/`.
+//! ([`raw`]); users and logins ([`access`], [`credentials`]); the judgement over a load ([`audit`]); databases
+//! for flows ([`flows`]). The tests are in `tests/`.
 //! Does not: look into the broker; it sees processes, sockets, files and the admin API.
 //! Limits: every wait has a deadline and waits for a condition.
 
@@ -15,6 +16,7 @@ mod cluster;
 pub mod credentials;
 pub mod event_loop;
 pub mod fault;
+pub mod flows;
 pub mod http;
 pub mod line;
 pub mod load;
