@@ -104,6 +104,23 @@ const TOKEN_KEY = 'quorate.admin.token';
  *   targets: Move[]}, blockers: Finding[]}} DrainPlan
  * @typedef {{node: string, moved: Move[], left: {group: number, reason: string}[]}} TransferAnswer
  *
+ * @typedef {{messages: number, bytes: number, messages_max: number, bytes_max: number, percent: number, drops: boolean,
+ *   lag_ms?: number | null, dropped: number, refused: number}} FlowBacklog
+ *
+ * @typedef {object} FlowStatus
+ * @property {string} name
+ * @property {'waiting' | 'running' | 'retrying' | 'stopped' | 'paused' | 'ending'} state
+ * @property {string | null} [reason] why it writes nothing
+ * @property {string[]} topics
+ * @property {string} engine
+ * @property {string} table
+ * @property {string | null} [node] to which its worker is connected
+ * @property {FlowBacklog | null} [backlog] absent when its partition does not answer, or has lost its session
+ * @property {number} rows_per_second
+ * @property {number | null} [dead_letters] absent until a worker has counted them
+ * @property {{after: string, through: string} | null} [gap]
+ * @property {string[]} replica_differences
+ *
  * @typedef {'viewer' | 'operator' | 'admin'} Role
  * @typedef {{name: string, role: Role, by_token: boolean, mode: 'open' | 'report' | 'enforce', until?: string}} Caller
  */
@@ -320,6 +337,10 @@ export const api = {
   retained: (/** @type {{[name: string]: any}} */ query) => get('/v1/retained', query),
   retainedMessage: (/** @type {string} */ topic) => get('/v1/retained/message', { topic }),
   deleteRetained: (/** @type {string} */ topic) => request('DELETE', '/v1/retained/message', { query: { topic } }),
+  /** @returns {Promise<{flows: FlowStatus[]}>} */
+  flows: () => get('/v1/flows'),
+  pauseFlow: (/** @type {string} */ name) => request('POST', `/v1/flows/${part(name)}/pause`),
+  resumeFlow: (/** @type {string} */ name) => request('POST', `/v1/flows/${part(name)}/resume`),
   /** @returns {Promise<DrainStatus>} */
   drainStatus: (/** @type {string} */ node) => get(`/v1/nodes/${part(node)}/drain`),
   /** @returns {Promise<DrainPlan>} */

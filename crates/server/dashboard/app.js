@@ -13,6 +13,7 @@ import { clock, moment } from './text.js';
 import * as access from './views/access.js';
 import * as client from './views/client.js';
 import * as cluster from './views/cluster.js';
+import * as flows from './views/flows.js';
 import * as node from './views/node.js';
 import * as queues from './views/queues.js';
 import * as retained from './views/retained.js';
@@ -27,7 +28,7 @@ import * as traffic from './views/traffic.js';
  */
 
 /** @type {{[name: string]: View}} */
-const VIEWS = { cluster, traffic, sessions, queues, retained, nodes: node, access, client };
+const VIEWS = { cluster, traffic, sessions, queues, retained, flows, nodes: node, access, client };
 const THEME_KEY = 'quorate.colours';
 
 const element = (/** @type {string} */ id) => /** @type {HTMLElement} */ (document.getElementById(id));

@@ -197,6 +197,19 @@ export function facts(pairs) {
 }
 
 /**
+ * An amount against its bound, as a bar and in words.
+ * @param {string} name
+ * @param {number} value
+ * @param {number} max
+ * @param {(value: number) => string} shown
+ */
+export function gauge(name, value, max, shown) {
+  const text = `${shown(value)} of ${shown(max)}`;
+  return h('div', { class: 'gauge' }, h('span', {}, name),
+    h('meter', { min: 0, max: Math.max(1, max), value, high: max * 0.8, 'aria-label': `${name}: ${text}` }), h('span', { class: 'number' }, text));
+}
+
+/**
  * A section with its heading.
  * @param {string} title
  * @param {Child | Child[]} beside what stands beside the heading

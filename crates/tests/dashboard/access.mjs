@@ -363,6 +363,7 @@ export const ACCESS = {
       await visit(page, `#/${hash}`);
       await reads(page.locator('#view'), text);
       assert.deepEqual(await changing(page), [], hash);
+      assert.doesNotMatch(await page.locator('#view').innerText(), /edit, rotate/, hash);
       if (/users$|sessions|nodes/.test(hash)) await tools.shoot(page, `access-viewer-${hash.split('/').at(-1)}`);
     }
   },

@@ -10,13 +10,14 @@
 // access.mjs come last, and only on the cluster that is started here: they change who may use it.
 
 import assert from 'node:assert/strict';
-import { spawn } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join, resolve } from 'node:path';
 import { createInterface } from 'node:readline';
 import { parseArgs } from 'node:util';
 import { ACCESS } from './access.mjs';
+import { MOCKED_FLOWS, REAL_FLOWS } from './flows.mjs';
 import { Mock } from './mock.mjs';
 import { Skip, button, connect, disconnect, go, publish, reads, seen, subscribe, visit } from './steps.mjs';
 
@@ -39,7 +40,7 @@ const SEEN_TIMEOUT_MS = 20_000;
 const SENT_AWAY_TIMEOUT_MS = 60_000;
 const VIEWS = {
   cluster: '#/cluster', traffic: '#/traffic', sessions: '#/sessions', session: '#/sessions/press%2Fline%204', queues: '#/queues',
-  retained: '#/retained', node: '#/nodes/n2', 'own node': '#/nodes/n1', client: '#/client',
+  retained: '#/retained', flows: '#/flows', node: '#/nodes/n2', 'own node': '#/nodes/n1', client: '#/client',
 };
 
 /** The last lines of a stream, for the case that something goes wrong. */
@@ -53,9 +54,9 @@ function lastLines(stream) {
 }
 
 /** Starts `quorate dev`; gives the admin address of the first node and how to end it. */
-async function startCluster() {
-  const flags = ['dev', '--nodes', '3', '--fresh', '--json', '--dir', join(options.work, 'cluster'), '--mqtt-port', String(MQTT_PORT), '--admin-port', String(ADMIN_PORT)];
-  const child = spawn(options.binary, flags, { stdio: ['ignore', 'pipe', 'pipe'] });
+async function startCluster({ size = 3, folder = join(options.work, 'cluster'), mqtt = MQTT_PORT, admin = ADMIN_PORT, variables = {} } = {}) {
+  const flags = ['dev', '--nodes', String(size), '--fresh', '--json', '--dir', folder, '--mqtt-port', String(mqtt), '--admin-port', String(admin)];
+  const child = spawn(options.binary, flags, { stdio: ['ignore', 'pipe', 'pipe'], env: { ...process.env, ...variables } });
   const said = lastLines(child.stderr);
   const ended = new Promise((done) => child.once('exit', done));
   const ready = new Promise((done, failed) => {
@@ -74,6 +75,22 @@ async function startCluster() {
     await stop();
     throw error;
   }
+}
+
+/** Starts a node of its own with these variables, twenty ports above the cluster's; gives also its commands. */
+async function startNode(variables) {
+  if (!options.binary) throw new Skip('there is no binary to start a node of its own');
+  const [folder, mqtt] = [join(options.work, 'single'), MQTT_PORT + 20];
+  const { base, stop } = await startCluster({ size: 1, folder, mqtt, admin: ADMIN_PORT + 20, variables });
+  const command = (...words) => execFileSync(options.binary, words, { encoding: 'utf8', stdio: 'pipe', timeout: START_TIMEOUT_MS });
+  return {
+    base,
+    folder,
+    stop,
+    run: command,
+    operate: (...words) => command(...words, '--admin', base),
+    publish: (topic, payload) => command('pub', '-p', String(mqtt), '-q', '1', '-t', topic, '-m', payload),
+  };
 }
 
 /** Starts a node of its own that asks for a token, ten ports above the cluster's. */
@@ -315,7 +332,7 @@ const MOCKED = {
     mock.answer = (method, url, headers, body) => (/state$|sessions/.test(new URL(url).pathname) ? answer(method, url, headers, body) : [404, null]);
     await go(page, '#/traffic');
     await reads(page.locator('main'), 'does not offer GET /v1/figures');
-    for (const view of ['queues', 'retained', 'access', 'nodes/n1', 'cluster']) {
+    for (const view of ['queues', 'retained', 'flows', 'access', 'nodes/n1', 'cluster']) {
       await go(page, `#/${view}`);
       await reads(page.locator('main'), 'it runs an older version');
     }
@@ -635,9 +652,16 @@ async function run(browser, base, list, mocked) {
     };
     const open = (how) => openAt(base, how);
     const shoot = async (page, file) => options.shots && page.screenshot({ path: join(options.shots, `${file.replaceAll(' ', '-')}.png`), fullPage: await page.getByRole('dialog').count() === 0 });
+    const endings = [];
+    const atEnd = (end) => endings.unshift(end);
+    const ownNode = async (variables) => {
+      const node = await startNode(variables);
+      atEnd(node.stop);
+      return node;
+    };
     const kind = mocked ? 'mock' : 'real';
     try {
-      await journey({ open, openAt, base, mock, shoot, accessible });
+      await journey({ open, openAt, base, mock, shoot, accessible, atEnd, startNode: ownNode });
       const problems = pages.flatMap((opened) => opened.problems);
       assert.deepEqual(problems.filter((text) => !text.includes('WebSocket connection to')), [], 'the browser reports errors');
       console.log(`ok       ${kind}  ${name}`);
@@ -652,6 +676,7 @@ async function run(browser, base, list, mocked) {
       }
     }
     for (const opened of pages) await opened.close();
+    for (const end of endings) await end();
   }
   return failed;
 }
@@ -663,7 +688,7 @@ async function main() {
   let browser;
   try {
     browser = await chromium.launch({ executablePath: options.chromium, args: flags });
-    let failed = await run(browser, cluster.base, REAL, false) + await run(browser, cluster.base, MOCKED, true);
+    let failed = await run(browser, cluster.base, { ...REAL, ...REAL_FLOWS }, false) + await run(browser, cluster.base, { ...MOCKED, ...MOCKED_FLOWS }, true);
     if (options.base) console.log('skipped  real  the journeys of access control: they would change the mode of your cluster');
     else failed += await run(browser, cluster.base, ACCESS, false);
     if (failed > 0) {

@@ -6,6 +6,22 @@
 const MINUTE = 60_000;
 const at = Date.now();
 
+const flow = (name, rest) => ({
+  name, state: 'running', reason: null, topics: [`${name}/#`], engine: 'postgres', table: name, node: 'n2', rows_per_second: 0, dead_letters: 0, gap: null, replica_differences: [], ...rest,
+});
+const backlog = (messages, rest) => ({
+  messages, bytes: messages * 310, messages_max: 1_000_000, bytes_max: 2 ** 30, percent: Math.floor(messages / 10_000), drops: false, lag_ms: messages, dropped: 0, refused: 0, ...rest,
+});
+/** The last two names differ in one sign only. */
+const FLOWS = [
+  flow('orders', {
+    engine: 'mssql', table: 'plant.orders', topics: ['orders/+/press', 'orders/+/oven'], rows_per_second: 1240, dead_letters: 17, backlog: backlog(86),
+    gap: { after: '00000000000004d200000000', through: '000000000000051400000003' }, replica_differences: ['column note is missing on the replica'],
+  }),
+  flow('press-counts', { state: 'waiting', reason: 'no worker has its session', node: null, backlog: null, dead_letters: null }),
+  flow('press.counts', { state: 'retrying', reason: 'the database answers: <img src=x> is starting up', backlog: backlog(1_000_000, { refused: 312 }) }),
+];
+
 /** The state. A drain moves one leader at each look at the cluster, as a real one does over time. */
 export class Mock {
   constructor({ token = null } = {}) {
@@ -112,6 +128,8 @@ export class Mock {
       case 'DELETE retained':
         this.retained = this.retained.filter((one) => one.topic !== query.get('topic'));
         return [200, { topic: query.get('topic'), existed: true }];
+      case 'GET flows':
+        return [200, { flows: FLOWS }];
       case 'GET nodes':
         return [200, this.drainStatus(key)];
       case 'POST nodes':

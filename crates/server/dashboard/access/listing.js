@@ -19,7 +19,7 @@ export const PAGE = matchMedia('(max-width: 700px)').matches ? 20 : 50;
  * @typedef {object} Listing
  * @property {string} kind
  * @property {string} noun
- * @property {string} about
+ * @property {string | import('../dom.js').Child[]} about
  * @property {string} searched the label of the search field
  * @property {Column[]} columns their rows are definitions
  * @property {() => Promise<unknown>} add

@@ -29,7 +29,8 @@ export function openUsers(root, signal, name) {
   return openListing(root, signal, {
     kind: 'user',
     noun: 'user',
-    about: 'A user has its own roles and those granted to everyone. Open a user to edit, rotate or remove it.',
+    about: ['A user has its own roles and those granted to everyone. Open a user to see its credentials',
+      h('span', { 'data-needs': 'admin' }, ', or to edit, rotate or remove it'), '.'],
     searched: 'Name begins with',
     columns: [
       { name: 'User', head: true, cell: (row) => link('users', row.name) },

@@ -5,7 +5,7 @@
 
 import { api, pageWithRows } from '../api.js';
 import { confirmAction, findingList } from '../dialog.js';
-import { badge, button, facts, field, h, notice, pager, panel, problem, table, update } from '../dom.js';
+import { badge, button, facts, field, gauge, h, notice, pager, panel, problem, table, update } from '../dom.js';
 import { every, nodeName } from '../history.js';
 import { bytes, count, list, plural, seconds } from '../text.js';
 
@@ -147,13 +147,10 @@ function detail(answer, load) {
 
 /** @param {any} session */
 function backlog({ queue, inflight, dropped }) {
-  const bar = (/** @type {string} */ name, /** @type {number} */ value, /** @type {number} */ max, /** @type {(value: number) => string} */ shown) => h('div', { class: 'gauge' },
-    h('span', {}, name), h('meter', { min: 0, max: Math.max(1, max), value, high: max * 0.8, 'aria-label': `${name}: ${shown(value)} of ${shown(max)}` }),
-    h('span', { class: 'number' }, `${shown(value)} of ${shown(max)}`));
   return panel('Backlog', null,
-    bar('Queued messages', queue.messages, queue.messages_max, count),
-    bar('Queued bytes', queue.bytes, queue.bytes_max, bytes),
-    bar('Inflight', inflight.sent, inflight.window, count),
+    gauge('Queued messages', queue.messages, queue.messages_max, count),
+    gauge('Queued bytes', queue.bytes, queue.bytes_max, bytes),
+    gauge('Inflight', inflight.sent, inflight.window, count),
     facts([
       ['When the queue is full', queue.overflow],
       ['Awaiting PUBACK', count(inflight.awaiting_puback)],

@@ -50,7 +50,7 @@ macro_rules! file {
 /// The page itself; everything else it names.
 const PAGE: File = File { path: "/", kind: HTML, body: include_bytes!("../../dashboard/index.html") };
 
-const FILES: [File; 32] = [
+const FILES: [File; 33] = [
     file!("style.css", CSS),
     file!("icon.svg", SVG),
     file!("app.js", SCRIPT),
@@ -78,6 +78,7 @@ const FILES: [File; 32] = [
     file!("views/access.js", SCRIPT),
     file!("views/client.js", SCRIPT),
     file!("views/cluster.js", SCRIPT),
+    file!("views/flows.js", SCRIPT),
     file!("views/node.js", SCRIPT),
     file!("views/queues.js", SCRIPT),
     file!("views/retained.js", SCRIPT),
