@@ -234,6 +234,11 @@ spec:
             # For the commands that are run in the pod.
             - name: QUORATE_ADMIN_TOKEN_FILE
               value: /etc/quorate/admin-token/token
+          # For the workers of flows, which inherit the node's variables.
+          envFrom:
+            - secretRef:
+                name: quorate-flow-environment
+                optional: true
           ports:
             - name: mqtt
               containerPort: 1883
@@ -290,6 +295,9 @@ spec:
             - name: admin-token
               mountPath: /etc/quorate/admin-token
               readOnly: true
+            - name: flow-files
+              mountPath: /etc/quorate/flows
+              readOnly: true
       volumes:
         - name: config
           configMap:
@@ -302,6 +310,11 @@ spec:
           secret:
             secretName: quorate-admin-token
             defaultMode: 0440
+        - name: flow-files
+          secret:
+            secretName: quorate-flow-files
+            defaultMode: 0440
+            optional: true
   volumeClaimTemplates:
     - metadata:
         name: data

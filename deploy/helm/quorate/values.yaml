@@ -58,9 +58,17 @@ storage:
   # The cluster's default class when empty. Its disks must honour fsync.
   className: ""
 
+# Access to the databases of flows. Both Secrets are optional: the pods start without them.
+flows:
+  # Each key becomes a variable, such as DATABASE_URL for `env:DATABASE_URL`. A change needs a restart of the pods.
+  environmentSecretName: quorate-flow-environment
+  # Each key becomes a file in /etc/quorate/flows, for `file:` and for the certificate of a database's authority.
+  filesSecretName: quorate-flow-files
+
 # Extra TOML configuration for every node, such as [limits].
 extraConfig: ""
 
+# The limit also covers the workers of flows: allow 128Mi for each flow.
 resources:
   requests:
     cpu: "1"

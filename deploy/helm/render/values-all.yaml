@@ -16,6 +16,9 @@ service:
     example.net/scheme: internal
 storage:
   className: fast
+flows:
+  environmentSecretName: plant-database
+  filesSecretName: ""
 extraConfig: |
   [limits]
   session_expiry_max = "1d"

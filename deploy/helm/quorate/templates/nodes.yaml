@@ -89,6 +89,13 @@ spec:
             - name: QUORATE_ADMIN_TOKEN_FILE
               value: /etc/quorate/admin-token/token
             {{- end }}
+          {{- with .Values.flows.environmentSecretName }}
+          # For the workers of flows, which inherit the node's variables.
+          envFrom:
+            - secretRef:
+                name: {{ . }}
+                optional: true
+          {{- end }}
           ports:
             {{- if .Values.listeners.plain.enabled }}
             - name: mqtt
@@ -159,6 +166,11 @@ spec:
               readOnly: true
             {{- end }}
             {{- end }}
+            {{- if .Values.flows.filesSecretName }}
+            - name: flow-files
+              mountPath: /etc/quorate/flows
+              readOnly: true
+            {{- end }}
       volumes:
         - name: config
           configMap:
@@ -183,6 +195,13 @@ spec:
           secret:
             secretName: {{ .Values.listeners.tls.clientCaSecretName }}
         {{- end }}
+        {{- end }}
+        {{- with .Values.flows.filesSecretName }}
+        - name: flow-files
+          secret:
+            secretName: {{ . }}
+            defaultMode: 0440
+            optional: true
         {{- end }}
   volumeClaimTemplates:
     - metadata:
