@@ -9,6 +9,7 @@ mod backup;
 mod barrier;
 mod disk_full;
 mod flips;
+mod flows;
 mod front_door;
 mod identifiers;
 mod kills;
