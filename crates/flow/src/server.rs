@@ -159,8 +159,9 @@ fn read(secret: &Secret) -> Result<String, Trouble> {
         |why: String| Trouble::Lasting(format!("cannot read the connection string in {secret}: {why}"));
     let bytes = match secret {
         Secret::Env(name) => {
-            let unset =
-                || failed("the variable is not set; set it in the environment of this process".to_owned());
+            let unset = || {
+                failed("the variable is not set; set it for the worker, which by default has the environment of its node".to_owned())
+            };
             std::env::var_os(name).ok_or_else(unset)?.into_encoded_bytes()
         }
         Secret::File(path) => {

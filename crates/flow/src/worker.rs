@@ -51,7 +51,8 @@ pub struct Refused {
 pub async fn run(settings: Settings) -> Result<Infallible, Refused> {
     let flow = settings.name.as_str();
     let refused = |why: String| Refused { flow: flow.to_owned(), why };
-    let connect = handshake::connect(&settings, text(&format!("flow/{flow}")).map_err(refused)?);
+    let client_id = text(&format!("flow/{flow}")).map_err(refused)?;
+    let connect = handshake::connect(client_id, settings.user, settings.password);
     let mut backoff = Backoff::new(ASK_AGAIN_MIN, ASK_AGAIN_MAX, unique());
     let (mut news, mut unreached) = (News::new(flow, Instant::now()), 0);
     for route in settings.routes.iter().cycle() {

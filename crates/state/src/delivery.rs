@@ -51,7 +51,9 @@ pub(crate) fn dropped(effects: &mut Vec<Effect>, reason: DropReason, count: u64)
 /// Most unacknowledged messages on the session's connection. A client that asks for positions commits them in batches, and needs more.
 pub(crate) fn window_max(config: &PartitionConfig, session: &Session) -> u16 {
     let allowed = if session.positions { INFLIGHT_MESSAGES_MAX } else { config.inflight_max };
-    session.receive_max.min(allowed).clamp(1, INFLIGHT_MESSAGES_MAX)
+    // What a flow's worker has cannot be dropped, so it leaves half of the backlog to newer messages.
+    let half = session.flow.as_ref().and_then(|flow| u16::try_from(flow.backlog.messages_max? / 2).ok());
+    session.receive_max.min(allowed).min(half.unwrap_or(u16::MAX)).clamp(1, INFLIGHT_MESSAGES_MAX)
 }
 
 /// How many messages may be queued for a session, and what happens then.
@@ -342,7 +344,9 @@ impl Delivery<'_> {
 
     /// Which quota one more message would exceed.
     fn excess(&self, session: &Session, messages_max: u64, bytes: u32) -> Option<DropReason> {
-        if session.unsent_messages() >= messages_max {
+        // A worker that cannot write holds a whole window, and those messages wait like the others.
+        let sent = if session.flow.is_some() { session.inflight.len() as u64 } else { 0 };
+        if session.unsent_messages() + sent >= messages_max {
             Some(DropReason::QueueMessages)
         } else if session.unsent_bytes() + u64::from(bytes) > self.config.queue_bytes_max {
             Some(DropReason::QueueBytes)

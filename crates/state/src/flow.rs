@@ -36,7 +36,7 @@ pub struct FlowTerms {
     pub backlog: FlowBacklog,
 }
 
-/// How many messages may be queued for a flow, and what happens then.
+/// How many messages may be queued or in flight for a flow, and what happens then.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct FlowBacklog {
     /// `None` for as many as any session may have.

@@ -3,9 +3,9 @@
 //! Owns: the user properties of both packets. Does not: connect.
 //! See: docs/decisions/0058-flow-sessions.md.
 
+use bytes::Bytes;
 use quorate_codec::{ConnAck, Connect, ProtocolVersion, Text};
 
-use super::Settings;
 use super::limits::KEEP_ALIVE_S;
 use crate::definition::Flow;
 use crate::position::Position;
@@ -24,7 +24,7 @@ pub struct Assignment {
 }
 
 /// The CONNECT of a worker. Another kind of broker would take it for that of a session that ends with it.
-pub fn connect(settings: &Settings, client_id: Text) -> Connect {
+pub fn connect(client_id: Text, username: Option<Text>, password: Option<Bytes>) -> Connect {
     Connect {
         version: ProtocolVersion::V5,
         bridge: false,
@@ -32,8 +32,8 @@ pub fn connect(settings: &Settings, client_id: Text) -> Connect {
         keep_alive_s: KEEP_ALIVE_S,
         client_id,
         will: None,
-        username: settings.user.clone(),
-        password: settings.password.clone(),
+        username,
+        password,
         session_expiry_s: None,
         receive_max: None,
         packet_bytes_max: None,

@@ -63,12 +63,13 @@ fn session(node: &Node, client_id: &str, lag: Lag, now: Duration) -> Option<Opti
     };
     let info = &detail.info;
     let percent = |part: u64, whole: u64| part.saturating_mul(100).checked_div(whole).unwrap_or(100).min(100);
+    let messages = info.queued_messages + info.inflight as u64;
     let backlog = FlowBacklog {
-        messages: info.queued_messages + info.inflight as u64,
+        messages,
         bytes: info.queued_bytes + detail.inflight.sent_bytes,
         messages_max: detail.queue_messages_max,
         bytes_max: detail.queue_bytes_max,
-        percent: percent(info.queued_messages, detail.queue_messages_max)
+        percent: percent(messages, detail.queue_messages_max)
             .max(percent(info.queued_bytes, detail.queue_bytes_max)),
         drops: detail.overflow == Overflow::DropOldest,
         lag_ms: match flow.oldest {

@@ -49,6 +49,8 @@ impl Partition {
             self.displace(id, effects);
             self.close(id, effects);
         }
+        // A larger backlog has a wider window.
+        self.with_session(id, effects, |delivery, session, marks| delivery.fill_window(session, marks));
     }
 
     /// Answers with the routes of a flow's session, once this partition has applied what control had posted to it.

@@ -12,7 +12,7 @@ use quorate_state::definitions::DefinitionKey;
 use quorate_state::limits::DEFINITION_KEY_BYTES_MAX;
 
 use crate::access::documents::fields::Flaw;
-use crate::access::documents::{flow, topic};
+use crate::access::documents::topic;
 
 /// What a document defines.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,7 +55,7 @@ impl Subject {
             "ban" => Subject::Ban(ban_target(name)?),
             "issuer" => Subject::Issuer(plain(name)?),
             "token" => Subject::Token(plain(name)?),
-            flow::KIND => Subject::Flow(name.to_owned()),
+            "flow" => Subject::Flow(name.to_owned()),
             _ => return Err(unknown_kind(kind)),
         })
     }
@@ -73,7 +73,7 @@ impl Subject {
             Subject::Ban(BanTarget::Network(network)) => ("ban", format!("network:{network}")),
             Subject::Issuer(name) => ("issuer", name.to_string()),
             Subject::Token(name) => ("token", name.to_string()),
-            Subject::Flow(name) => (flow::KIND, name.clone()),
+            Subject::Flow(name) => ("flow", name.clone()),
         };
         DefinitionKey { kind: Text::from_static(kind), name: Text::parse(&name).unwrap_or_default() }
     }

@@ -159,8 +159,25 @@ fn full_backlog_refuses_publishers_but_takes_what_was_acknowledged_elsewhere() {
     assert_eq!(replies(&effects), [Reply::Rejected(ReasonCode::QUOTA_EXCEEDED)]);
     let effects = group.run_from(StreamId::Group(GroupId(9)), &[publish("a", "late"), publish("a", "lost")]);
     assert_eq!(drops(&effects), [(DropReason::QueueMessages, 1)]);
-    let effects = group.one(worker(1));
+    let mut effects = group.one(worker(1));
+    effects.extend(set(&mut group, Some(terms(&["a"]))));
     assert_eq!(group.payloads(&effects), ["1", "2", "late"]);
+}
+
+#[test]
+fn messages_that_a_worker_holds_count_towards_the_backlog() {
+    for drops in [false, true] {
+        let mut group = new();
+        set(
+            &mut group,
+            Some(FlowTerms { backlog: FlowBacklog { messages_max: Some(4), drops }, ..terms(&["a"]) }),
+        );
+        let held = held(&group.one(worker(1))).unwrap();
+        let mut effects = group.run(&["1", "2", "3", "4", "5", "6"].map(|payload| publish("a", payload)));
+        group.machine.check();
+        effects.extend(group.acknowledge(held, &[1, 2]));
+        assert_eq!(group.payloads(&effects), if drops { ["1", "2", "5", "6"] } else { ["1", "2", "3", "4"] });
+    }
 }
 
 #[test]
