@@ -53,18 +53,27 @@ struct Definition {
 /// # Errors
 /// Every error of every file, ordered by place.
 pub fn read(paths: &[impl AsRef<Path>]) -> Result<Definitions, Vec<ConfigError>> {
-    read_in(paths, &|name| std::env::var_os(name))
+    read_in(paths, None, &|name| std::env::var_os(name))
+}
+
+/// Reads the definitions of one kind. The others need only be valid TOML, and their passwords are not looked up.
+///
+/// # Errors
+/// As [`read`].
+pub fn read_kind(paths: &[impl AsRef<Path>], kind: &str) -> Result<Definitions, Vec<ConfigError>> {
+    read_in(paths, Some(kind), &|name| std::env::var_os(name))
 }
 
 fn read_in(
     paths: &[impl AsRef<Path>],
+    only: Option<&str>,
     environment: Environment<'_>,
 ) -> Result<Definitions, Vec<ConfigError>> {
     let mut all = Definitions::default();
     let mut errors = Vec::new();
     for path in paths.iter().map(AsRef::as_ref) {
         match read_text(path) {
-            Ok(text) => errors.extend(all.add(File::new(path, &text), environment)),
+            Ok(text) => errors.extend(all.add(File::new(path, &text), only, environment)),
             Err(error) => errors.push(error),
         }
     }
@@ -96,14 +105,17 @@ impl Definitions {
     }
 
     /// Adds the definitions of a file, and returns its errors.
-    fn add(&mut self, file: File, environment: Environment<'_>) -> Vec<ConfigError> {
+    fn add(&mut self, file: File, only: Option<&str>, environment: Environment<'_>) -> Vec<ConfigError> {
         let mut flaws = Vec::new();
         let (root, syntax) = DeTable::parse_recoverable(&file.text);
         let is_parsed = syntax.is_empty();
         flaws.extend(syntax.iter().map(|error| slips::explained(&file.text, error)));
         let tables = if is_parsed { tables(root.get_ref(), &mut flaws) } else { Vec::new() };
         for Table { kind, name, offset, members } in tables {
-            let (mut document, mut offsets) = document::convert(offset, &members, &mut flaws);
+            if only.is_some_and(|only| only != kind) {
+                continue;
+            }
+            let (mut document, mut offsets) = document::convert(kind, offset, &members, &mut flaws);
             if kind == "user" {
                 let folder = file.path.parent().unwrap_or(Path::new(""));
                 flaws.extend(

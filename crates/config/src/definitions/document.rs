@@ -13,6 +13,9 @@ use toml::de::{DeString, DeValue};
 
 use super::input::{PasswordError, read_password};
 
+/// The keys of a flow that hold tables, and so may have headings such as `[flow.NAME.columns]`.
+const FLOW_TABLES: [&str; 5] = ["from", "where", "to", "columns", "backlog"];
+
 /// A key of a table, with its value.
 pub(super) type Member<'a> = (&'a Spanned<DeString<'a>>, &'a Spanned<DeValue<'a>>);
 
@@ -41,16 +44,19 @@ impl Offsets {
 
 /// The document of the table whose name begins at `offset`.
 pub(super) fn convert(
+    kind: &str,
     offset: usize,
     members: &[Member<'_>],
     flaws: &mut Vec<Flaw>,
 ) -> (Map<String, Value>, Offsets) {
-    let mut conversion = Conversion { offsets: BTreeMap::from([(Vec::new(), offset)]), flaws };
+    let offsets = BTreeMap::from([(Vec::new(), offset)]);
+    let mut conversion = Conversion { is_flow: kind == "flow", offsets, flaws };
     let document = conversion.table(&[], members.iter().copied());
     (document, Offsets(conversion.offsets))
 }
 
 struct Conversion<'a> {
+    is_flow: bool,
     offsets: BTreeMap<Vec<String>, usize>,
     flaws: &'a mut Vec<Flaw>,
 }
@@ -65,11 +71,23 @@ impl Conversion<'_> {
         for (key, value) in members {
             let (name, offset): (&str, _) = (key.get_ref(), key.span().start);
             // A value that begins before its key is the heading `[kind.a.b]`.
-            if outer.is_empty() && value.get_ref().is_table() && value.span().start <= offset {
+            let is_heading = outer.is_empty() && value.get_ref().is_table() && value.span().start <= offset;
+            let is_column = self.is_flow && outer == ["columns"];
+            if is_heading && !self.is_flow {
                 let hint = "put a name that contains a dot in quotes, as in [user.\"ada.l\"]";
                 self.flaws.push(Flaw::new(offset, "the heading has more than two parts", hint));
-            } else if name == "password" {
-                let hint = "name its source in the user's table, with password_file or password_variable";
+            } else if is_heading && !FLOW_TABLES.contains(&name) {
+                let hint = format!(
+                    "its tables are {}; put a name that contains a dot in quotes, as in [flow.\"plant.a\"]",
+                    FLOW_TABLES.join(", ")
+                );
+                self.flaws.push(Flaw::new(offset, format!("a flow has no table `{name}`"), hint));
+            } else if name == "password" && !is_column {
+                let hint = if self.is_flow {
+                    "put it in the connection string, which \"env:NAME\" or \"file:PATH\" names"
+                } else {
+                    "name its source in the user's table, with password_file or password_variable"
+                };
                 self.flaws.push(Flaw::new(offset, "a file of definitions must not contain a password", hint));
             } else {
                 table.insert(name.to_owned(), self.value(inside(outer, name), offset, value));

@@ -8,24 +8,31 @@ use super::document::Flaw;
 use crate::syntax;
 
 /// Keys whose values are never secret.
-const PLAIN_KEYS: [&str; 17] = [
+const PLAIN_KEYS: [&str; 24] = [
+    "backlog",
     "bytes_per_second",
     "client_id",
     "dead_letter",
     "denied_v3",
     "disabled",
+    "from",
     "mode",
+    "paused",
     "payload_max",
     "qos_max",
     "rate",
     "reason",
     "require",
     "retain",
+    "retained",
     "role",
     "roles",
     "rules",
+    "table",
+    "topics",
     "until",
     "wide",
+    "worker",
 ];
 
 /// The flaw behind an error of the parser.

@@ -19,7 +19,7 @@ fn read_files(files: &[(&str, &[u8])]) -> Result<Definitions, String> {
     }
     let paths: Vec<PathBuf> =
         files.iter().filter(|(name, _)| name.ends_with(".toml")).map(|(name, _)| folder.join(name)).collect();
-    let outcome = read_in(&paths, &|name| (name == "SET").then(|| SECRET.into()));
+    let outcome = read_in(&paths, None, &|name| (name == "SET").then(|| SECRET.into()));
     std::fs::remove_dir_all(&folder).unwrap();
     outcome.map_err(|errors| {
         let lines: Vec<String> = errors.iter().map(ToString::to_string).collect();
@@ -81,6 +81,29 @@ fn problems_of_the_node_get_their_place() {
 }
 
 #[test]
+fn flow_may_have_headings_for_its_tables() {
+    let text = "\u{feff}[flow.a]\r\nfrom.topics = [\"t\"]\r\n[flow.a.columns]\r\npassword = \"topic\"\r\n\
+                [flow.a.columns.at]\r\nfrom = \"received\"\r\n";
+    let files = [("a.toml", text.as_bytes())];
+    let columns = json!({ "password": "topic", "at": { "from": "received" } });
+    assert_eq!(
+        documents(&files),
+        json!([["flow", "a", { "from": { "topics": ["t"] }, "columns": columns }]])
+    );
+    let path = ["columns", "at", "from"].map(str::to_owned);
+    let error = read_files(&files).unwrap().locate("flow", "a", &path, "", "").unwrap();
+    assert_eq!((error.line, error.column), (6, 1));
+}
+
+#[test]
+fn reading_one_kind_needs_no_password_of_another() {
+    let file = File::new(Path::new("a.toml"), "[user.bob]\npassword_variable = \"UNSET\"\n[flow.a]\n");
+    let mut definitions = Definitions::default();
+    assert_eq!(definitions.add(file, Some("flow"), &|_| None), []);
+    assert!(definitions.documents().map(|(kind, name, _)| (kind, name)).eq([("flow", "a")]));
+}
+
+#[test]
 fn definition_in_two_files_is_an_error() {
     let errors = read_files(&[("a.toml", b"\n[user.bob]\n"), ("b.toml", b"[user.bob]\n")]).unwrap_err();
     assert_eq!(errors, "b.toml:1:7: user \"bob\" is defined twice; remove this one or the one at a.toml:2");
@@ -128,6 +151,14 @@ fn errors_have_a_place_and_quote_no_secret() {
         ("[policy]\nmode = \"open\"\n[policy.settings]", "3:9: policy \"settings\" is defined twice"),
         ("[user.bob]\n[user.bob]", "2:7: [user.bob] appears twice"),
         ("[user.ada.l]\nroles = []", "1:11: the heading has more than two parts"),
+        ("[flow.plant.a]\nkey = []", "1:13: a flow has no table `a`"),
+        (
+            "[flow.a.to]\npassword = \"@\"",
+            "2:1: a file of definitions must not contain a password; put it in",
+        ),
+        ("[flow.a]\nto = { postgres = postgres://u:@/d }", "a.toml:2:"),
+        ("[flow.a.to]\nmssql = Server=s;Password=@", "a.toml:2:"),
+        ("[flow.a]\nworker = writer", "write worker = \"writer\""),
         ("[topic.site/+/state]", "name in quotes"),
         ("[[user]]\nname = \"bob\"", "single brackets"),
         ("[user]\nname = \"bob\"", "1:2: [user] has keys, but no name"),
