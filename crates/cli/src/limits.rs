@@ -125,4 +125,10 @@ pub const TOP_EVENT_PAGES_MAX: usize = 4;
 /// Newest events that `quorate top` keeps of all nodes.
 pub const TOP_EVENTS_MAX: usize = 50;
 
+/// How long `quorate flow status` waits for the database. Then it shows the cluster's view alone.
+pub const FLOW_STATUS_WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// Bytes of a dead letter's payload that `quorate flow dead list` shows as text. Its JSON has the whole payload.
+pub const FLOW_PAYLOAD_SHOWN_BYTES_MAX: usize = 200;
+
 const _: () = assert!(RECONNECT_PAUSE_MIN.as_millis() < RECONNECT_PAUSE_MAX.as_millis());

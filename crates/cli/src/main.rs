@@ -17,6 +17,7 @@ mod doctor;
 mod duration;
 mod exit;
 mod explain;
+mod flow;
 mod front_door;
 mod http;
 mod issuer;
@@ -127,8 +128,10 @@ enum Command {
     Ban(access::ban::BanArgs),
     /// Show, test and import the access rules; change the mode; list refusals and changes
     Policy(access::policy::PolicyArgs),
-    /// Apply files of definitions: users, roles, grants, topic rules, bans, issuers
+    /// Apply files of definitions: users, roles, grants, topic rules, bans, issuers, flows
     Apply(access::apply::ApplyArgs),
+    /// Check, watch, pause and remove flows, which write messages into database tables
+    Flow(flow::FlowArgs),
     /// Check a node's configuration, disk, certificates, clock, limits and peers
     Doctor(doctor::DoctorArgs),
     /// Back up the whole cluster to a file
@@ -181,8 +184,10 @@ fn begin(words: Vec<OsString>) -> Outcome {
     color.choose();
     http::use_cafile(cafile);
     // The environment may name a token that does not exist yet, or no longer: `dev --secure` makes it after its nodes have started.
-    let is_tokenless =
-        matches!(command, Command::Serve(_) | Command::Pub(_) | Command::Sub(_) | Command::Rr(_));
+    let is_tokenless = match &command {
+        Command::Flow(args) => args.is_tokenless(),
+        other => matches!(other, Command::Serve(_) | Command::Pub(_) | Command::Sub(_) | Command::Rr(_)),
+    };
     if !matches!(command, Command::Dev(_)) && (token_file.is_some() || !is_tokenless) {
         http::use_token_file(token_file)?;
     }
@@ -209,6 +214,7 @@ fn run(command: Command) -> Outcome {
         Command::Config(args) => block_on(config::run(args)),
         Command::Cert(args) => cert::run(args),
         Command::Issuer(args) => issuer::run(args),
+        Command::Flow(args) => flow::run(args),
         Command::Rescue(args) => rescue::run(args),
         Command::Restore(args) => restore::run(args),
         Command::Completions(args) => manual::completions(args, CommandLine::command()),
@@ -327,6 +333,12 @@ mod tests {
             "policy test publish a --user bob --issuer corp --role r",
             "policy import mosquitto --acl-file acl",
             "apply a.toml b.toml --prune --revision 3",
+            "flow run a --unix flows.sock --child --log-format json --log-level warn",
+            "flow run a --brokers n1:8883,n2:8883 -u writer --password-file f --cafile ca.pem",
+            "flow tables a.toml b.toml --flow a",
+            "flow check a.toml b --output json",
+            "flow dead drop a --id 1 2 --id 3 -y",
+            "flow remove a --drop --yes",
             "bench storm -u bob --password-file bob.secret",
             "rescue data backup",
             "rescue data/n1 data/n3 backup --force --output json",
@@ -370,6 +382,11 @@ mod tests {
             "policy import mosquitto",
             "pub -t a -n -P x --password-file f",
             "apply",
+            "flow run a",
+            "flow run a --brokers n1:1883 --unix flows.sock",
+            "flow run a --brokers n1:1883 -u writer -P secret",
+            "flow dead drop a --yes",
+            "flow dead drop a --id 1 --all",
             "rescue data",
             "restore",
             "restore backup",

@@ -24,7 +24,7 @@ pub struct ApplyArgs {
     /// TOML files with definitions
     #[arg(value_name = "FILE", required = true)]
     files: Vec<PathBuf>,
-    /// Also remove the users, roles, grants, topic rules, bans and issuers that the files leave out
+    /// Also remove the users, roles, grants, topic rules, bans and issuers that the files leave out; refused if they leave out a flow
     #[arg(long)]
     prune: bool,
     /// Only check the files and show what would change
@@ -44,11 +44,12 @@ pub async fn run(args: ApplyArgs) -> Outcome {
     let files = quorate_config::definitions::read(&args.files).map_err(store::invalid)?;
     let definitions =
         files.documents().map(|(kind, name, document)| store::definition(kind, name, document.clone()));
-    let pruned = KINDS.into_iter().filter(|kind| args.prune && !NEVER_PRUNED.contains(kind));
+    let admin = &args.admin.admin;
+    let pruned = if args.prune { pruned_kinds(admin).await } else { Vec::new() };
     let change = DefinitionsChange {
         revision: args.revision,
         dry_run: args.dry_run,
-        prune: pruned.map(str::to_owned).collect(),
+        prune: pruned,
         definitions: definitions.collect(),
     };
     if change.definitions.is_empty() {
@@ -58,11 +59,19 @@ pub async fn run(args: ApplyArgs) -> Outcome {
     }
     let locate =
         |Problem { kind, name, path, message, hint }: &Problem| files.locate(kind, name, path, message, hint);
-    let admin = &args.admin.admin;
     let applied = if args.prune {
         store::change_with_consent(admin, change, args.confirm, &locate).await?
     } else {
         store::change(admin, &change, &locate).await?
     };
     store::show_tried(&args.admin, &applied, args.dry_run)
+}
+
+/// Naming `flow` removes none: it makes the node refuse files that leave a flow out. A node of an earlier release refuses the
+/// kind itself, so it is named only if the cluster has flows.
+async fn pruned_kinds(admin: &str) -> Vec<String> {
+    let has_flows =
+        store::read(admin, Some(store::FLOW)).await.is_ok_and(|page| !page.definitions.is_empty());
+    let is_pruned = |kind: &&str| !NEVER_PRUNED.contains(kind) && (has_flows || *kind != store::FLOW);
+    KINDS.into_iter().filter(is_pruned).map(str::to_owned).collect()
 }

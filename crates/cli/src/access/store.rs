@@ -22,6 +22,9 @@ use crate::table::{printable, thousands};
 
 const PATH: &str = "/v1/definitions";
 
+/// The kind of a flow's definition.
+pub const FLOW: &str = "flow";
+
 /// Said in place of the number of deleted sessions.
 pub const PURGING: &str = "sessions are still being deleted in the background";
 
@@ -179,6 +182,7 @@ pub fn missing(kind: &str, name: &str) -> Failure {
     Failure::from(anyhow!("there is no {kind} {name:?}")).hint(match kind {
         "user" => "`quorate user list` shows the users",
         "role" => "`quorate role list` shows the roles",
+        FLOW => "`quorate flow list` shows the flows",
         _ => "`quorate policy show` prints all definitions",
     })
 }

@@ -22,7 +22,8 @@ pub fn tables(definitions: &[Definition]) -> String {
 pub fn table(Definition { kind, name, document }: &Definition) -> String {
     let mut text =
         if kind == "policy" { "[policy]\n".to_owned() } else { format!("[{}.{}]\n", key(kind), key(name)) };
-    for (name, value) in members(document) {
+    let columns = document.get("columns").filter(|columns| kind == store::FLOW && columns.is_object());
+    for (name, value) in members(document).filter(|(name, _)| columns.is_none() || *name != "columns") {
         text.push_str(&match value {
             Value::Array(items) if kind == "user" && name == "credentials" => {
                 format!(
@@ -36,6 +37,11 @@ pub fn table(Definition { kind, name, document }: &Definition) -> String {
             }
             _ => format!("{} = {}\n", key(name), inline(value)),
         });
+    }
+    // A flow may have hundreds of columns.
+    if let Some(columns) = columns {
+        text.push_str(&format!("\n[{}.{}.columns]\n", key(kind), key(name)));
+        text.extend(members(columns).map(|(name, value)| format!("{} = {}\n", key(name), inline(value))));
     }
     text
 }
@@ -83,6 +89,15 @@ mod tests {
     fn text_reads_back_as_the_same_documents() {
         let definitions = [
             store::definition("ban", "client:a.\"b\"\u{9b}\x1b", json!({ "reason": "C:\\x\nKöln" })),
+            store::definition(
+                "flow",
+                "a.b",
+                json!({
+                    "columns": { "password": "topic:1", "t °C": { "from": "json:/t", "default": 0.5 } },
+                    "where": { "json:/q": ["good"] },
+                    "paused": true,
+                }),
+            ),
             store::definition("issuer", "corp", json!({ "secrets": [{ "fingerprint": "ab" }], "keys": [] })),
             store::definition("policy", "settings", json!({ "mode": "report" })),
             store::definition(
