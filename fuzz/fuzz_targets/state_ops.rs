@@ -189,6 +189,7 @@ impl World {
             expiry,
             receive_max: u16::from(bytes.byte()) % 5,
             principal: Default::default(),
+            positions: self.conn.is_multiple_of(2),
             will: bytes
                 .flag()
                 .then(|| Will { delay_s: u32::from(bytes.byte()) % 4, message: message(bytes) }),
