@@ -60,6 +60,8 @@ impl Survey {
         let worker_at = session.as_ref().and_then(|session| session.as_ref()?.worker_at).map(NodeId);
         let report = self.report(&flow.name, worker_at);
         let (state, reason) = state(flow, session.as_ref().map(Option::as_ref), report);
+        let ending = if flow.ending { "it is being removed, and takes no new messages; " } else { "" };
+        let reason = reason.map(|reason| format!("{ending}{reason}"));
         let partition = home_partition(client_id(&flow.name).as_str(), self.partitions);
         let lineage = self.lineages.get(&partition);
         let ancestors = lineage.iter().flat_map(|lineage| &lineage.ancestors);
