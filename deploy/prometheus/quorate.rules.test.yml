@@ -719,6 +719,294 @@ tests:
       - expr: 'count by (instance) (ALERTS{alertname="QuorateLoginsRefused", alertstate="firing"})'
         eval_time: 44m30s
         exp_samples: []
+  # The trouble of flow a passes from n1 to n2, which does not restart the wait.
+  - name: QuorateFlowStopped
+    interval: 15s
+    input_series:
+      - series: 'quorate_flow_worker_state{job="quorate", instance="n1", flow="a", state="stopped"}'
+        values: '0x39 1x9 stale'
+      - series: 'quorate_flow_worker_state{job="quorate", instance="n2", flow="a", state="stopped"}'
+        values: '_x48 1x71 0x59'
+      - series: 'quorate_flow_worker_state{job="quorate", instance="n1", flow="moved", state="stopped"}'
+        values: '1x180'
+      - series: 'quorate_flow_worker_state{job="quorate", instance="n2", flow="moved", state="running"}'
+        values: '1x180'
+      - series: 'quorate_flow_worker_state{job="quorate", instance="n1", flow="paused", state="stopped"}'
+        values: '1x180'
+      - series: 'quorate_flow_paused{job="quorate", instance="n2", flow="paused"}'
+        values: '1x180'
+      - series: 'quorate_flow_paused{job="quorate", instance="n2", flow="a"}'
+        values: '0x180'
+      - series: 'quorate_flow_worker_state{job="quorate", instance="n1", flow="other", state="retrying"}'
+        values: '1x180'
+      - series: 'quorate_flow_worker_state{job="quorate", instance="n1", flow="other", state="stopped"}'
+        values: '0x180'
+    promql_expr_test:
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowStopped", alertstate="firing"})'
+        eval_time: 9m45s
+        exp_samples: []
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowStopped", alertstate="firing"})'
+        eval_time: 11m45s
+        exp_samples: []
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowStopped", alertstate="firing"})'
+        eval_time: 13m
+        exp_samples:
+          - labels: '{flow="a"}'
+            value: 1
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowStopped", alertstate="firing"})'
+        eval_time: 29m30s
+        exp_samples:
+          - labels: '{flow="a"}'
+            value: 1
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowStopped", alertstate="firing"})'
+        eval_time: 44m30s
+        exp_samples: []
+  - name: QuorateFlowWithoutWorker
+    interval: 15s
+    input_series:
+      - series: 'quorate_flow_has_worker{job="quorate", instance="n1", flow="a"}'
+        values: '1x39 0x79 1x59'
+      - series: 'quorate_flow_has_worker{job="quorate", instance="n1", flow="well"}'
+        values: '1x180'
+      - series: 'quorate_flow_has_worker{job="quorate", instance="n1", flow="paused"}'
+        values: '0x180'
+      - series: 'quorate_flow_paused{job="quorate", instance="n1", flow="paused"}'
+        values: '1x180'
+      - series: 'quorate_flow_paused{job="quorate", instance="n1", flow="a"}'
+        values: '0x180'
+      - series: 'quorate_flow_has_worker{job="quorate", instance="n1", flow="stopped"}'
+        values: '0x180'
+      - series: 'quorate_flow_worker_state{job="quorate", instance="n2", flow="stopped", state="stopped"}'
+        values: '1x180'
+    promql_expr_test:
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowWithoutWorker", alertstate="firing"})'
+        eval_time: 9m45s
+        exp_samples: []
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowWithoutWorker", alertstate="firing"})'
+        eval_time: 11m45s
+        exp_samples: []
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowWithoutWorker", alertstate="firing"})'
+        eval_time: 29m30s
+        exp_samples:
+          - labels: '{flow="a"}'
+            value: 1
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowWithoutWorker", alertstate="firing"})'
+        eval_time: 44m30s
+        exp_samples: []
+  - name: QuorateFlowRetrying
+    interval: 15s
+    input_series:
+      - series: 'quorate_flow_worker_state{job="quorate", instance="n1", flow="a", state="retrying"}'
+        values: '0x39 1x9 stale'
+      - series: 'quorate_flow_worker_state{job="quorate", instance="n2", flow="a", state="retrying"}'
+        values: '_x48 1x71 0x59'
+      - series: 'quorate_flow_worker_state{job="quorate", instance="n1", flow="moved", state="retrying"}'
+        values: '1x180'
+      - series: 'quorate_flow_worker_state{job="quorate", instance="n2", flow="moved", state="running"}'
+        values: '1x180'
+      - series: 'quorate_flow_worker_state{job="quorate", instance="n1", flow="paused", state="retrying"}'
+        values: '1x180'
+      - series: 'quorate_flow_paused{job="quorate", instance="n2", flow="paused"}'
+        values: '1x180'
+      - series: 'quorate_flow_paused{job="quorate", instance="n2", flow="a"}'
+        values: '0x180'
+      - series: 'quorate_flow_worker_state{job="quorate", instance="n1", flow="other", state="stopped"}'
+        values: '1x180'
+      - series: 'quorate_flow_worker_state{job="quorate", instance="n1", flow="other", state="retrying"}'
+        values: '0x180'
+    promql_expr_test:
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowRetrying", alertstate="firing"})'
+        eval_time: 9m45s
+        exp_samples: []
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowRetrying", alertstate="firing"})'
+        eval_time: 14m45s
+        exp_samples: []
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowRetrying", alertstate="firing"})'
+        eval_time: 16m
+        exp_samples:
+          - labels: '{flow="a"}'
+            value: 1
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowRetrying", alertstate="firing"})'
+        eval_time: 29m30s
+        exp_samples:
+          - labels: '{flow="a"}'
+            value: 1
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowRetrying", alertstate="firing"})'
+        eval_time: 44m30s
+        exp_samples: []
+  - name: QuorateFlowBacklogHigh
+    interval: 15s
+    input_series:
+      - series: 'quorate_flow_backlog_ratio{job="quorate", instance="n1", flow="a"}'
+        values: '0x39 0.5x79 0.1x59'
+      - series: 'quorate_flow_backlog_ratio{job="quorate", instance="n2", flow="well"}'
+        values: '0.49x180'
+    promql_expr_test:
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowBacklogHigh", alertstate="firing"})'
+        eval_time: 9m45s
+        exp_samples: []
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowBacklogHigh", alertstate="firing"})'
+        eval_time: 10m45s
+        exp_samples: []
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowBacklogHigh", alertstate="firing"})'
+        eval_time: 29m30s
+        exp_samples:
+          - labels: '{flow="a"}'
+            value: 1
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowBacklogHigh", alertstate="firing"})'
+        eval_time: 44m30s
+        exp_samples: []
+  - name: QuorateFlowBacklogNearlyFull
+    interval: 15s
+    input_series:
+      - series: 'quorate_flow_backlog_ratio{job="quorate", instance="n1", flow="a"}'
+        values: '0.5x39 0.8x79 0.5x59'
+      - series: 'quorate_flow_backlog_ratio{job="quorate", instance="n2", flow="well"}'
+        values: '0.79x180'
+    promql_expr_test:
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowBacklogNearlyFull", alertstate="firing"})'
+        eval_time: 9m45s
+        exp_samples: []
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowBacklogNearlyFull", alertstate="firing"})'
+        eval_time: 10m30s
+        exp_samples:
+          - labels: '{flow="a"}'
+            value: 1
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowBacklogNearlyFull", alertstate="firing"})'
+        eval_time: 44m30s
+        exp_samples: []
+  # A new leader shows the old total, which is not a new drop.
+  - name: QuorateFlowDropping
+    interval: 15s
+    input_series:
+      - series: 'quorate_flow_dropped_total{job="quorate", instance="n1", flow="a"}'
+        values: '0x39 5+5x39 200x99'
+      - series: 'quorate_flow_dropped_total{job="quorate", instance="n1", flow="moved"}'
+        values: '70x49 stale'
+      - series: 'quorate_flow_dropped_total{job="quorate", instance="n2", flow="moved"}'
+        values: '_x50 70x129'
+    promql_expr_test:
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowDropping", alertstate="firing"})'
+        eval_time: 9m45s
+        exp_samples: []
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowDropping", alertstate="firing"})'
+        eval_time: 14m30s
+        exp_samples:
+          - labels: '{flow="a"}'
+            value: 1
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowDropping", alertstate="firing"})'
+        eval_time: 44m30s
+        exp_samples: []
+  - name: QuorateFlowRefusing
+    interval: 15s
+    input_series:
+      - series: 'quorate_flow_refused_total{job="quorate", instance="n1", flow="a"}'
+        values: '0x39 5+5x39 200x99'
+      - series: 'quorate_flow_refused_total{job="quorate", instance="n1", flow="moved"}'
+        values: '70x49 stale'
+      - series: 'quorate_flow_refused_total{job="quorate", instance="n2", flow="moved"}'
+        values: '_x50 70x129'
+    promql_expr_test:
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowRefusing", alertstate="firing"})'
+        eval_time: 9m45s
+        exp_samples: []
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowRefusing", alertstate="firing"})'
+        eval_time: 14m30s
+        exp_samples:
+          - labels: '{flow="a"}'
+            value: 1
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowRefusing", alertstate="firing"})'
+        eval_time: 44m30s
+        exp_samples: []
+  # The counter of the flow "born" is 1 at its first scrape.
+  - name: QuorateFlowDeadLetters
+    interval: 15s
+    input_series:
+      - series: 'quorate_flow_messages_total{job="quorate", instance="n1", flow="a", outcome="dead"}'
+        values: '0x39 1x299'
+      - series: 'quorate_flow_messages_total{job="quorate", instance="n2", flow="a", outcome="dead"}'
+        values: '0x339'
+      - series: 'quorate_flow_messages_total{job="quorate", instance="n2", flow="born", outcome="dead"}'
+        values: '_x40 1x299'
+      - series: 'quorate_flow_messages_total{job="quorate", instance="n1", flow="well", outcome="dead"}'
+        values: '0x339'
+      - series: 'quorate_flow_messages_total{job="quorate", instance="n1", flow="well", outcome="row"}'
+        values: '0+9x339'
+    promql_expr_test:
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowDeadLetters", alertstate="firing"})'
+        eval_time: 9m45s
+        exp_samples: []
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowDeadLetters", alertstate="firing"})'
+        eval_time: 10m30s
+        exp_samples:
+          - labels: '{flow="a"}'
+            value: 1
+          - labels: '{flow="born"}'
+            value: 1
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowDeadLetters", alertstate="firing"})'
+        eval_time: 1h5m
+        exp_samples:
+          - labels: '{flow="a"}'
+            value: 1
+          - labels: '{flow="born"}'
+            value: 1
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowDeadLetters", alertstate="firing"})'
+        eval_time: 1h15m
+        exp_samples: []
+  - name: QuorateFlowGap
+    interval: 15s
+    input_series:
+      - series: 'quorate_flow_gaps_total{job="quorate", instance="n1", flow="a"}'
+        values: '0x39 1x299'
+      - series: 'quorate_flow_gaps_total{job="quorate", instance="n2", flow="a"}'
+        values: '0x339'
+      - series: 'quorate_flow_gaps_total{job="quorate", instance="n2", flow="born"}'
+        values: '_x40 1x299'
+      - series: 'quorate_flow_gaps_total{job="quorate", instance="n1", flow="well"}'
+        values: '0x339'
+    promql_expr_test:
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowGap", alertstate="firing"})'
+        eval_time: 9m45s
+        exp_samples: []
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowGap", alertstate="firing"})'
+        eval_time: 10m30s
+        exp_samples:
+          - labels: '{flow="a"}'
+            value: 1
+          - labels: '{flow="born"}'
+            value: 1
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowGap", alertstate="firing"})'
+        eval_time: 1h5m
+        exp_samples:
+          - labels: '{flow="a"}'
+            value: 1
+          - labels: '{flow="born"}'
+            value: 1
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowGap", alertstate="firing"})'
+        eval_time: 1h15m
+        exp_samples: []
+  - name: QuorateFlowReplicaDiffers
+    interval: 15s
+    input_series:
+      - series: 'quorate_flow_replica_differences{job="quorate", instance="n1", flow="a"}'
+        values: '0x39 2x79 0x59'
+      - series: 'quorate_flow_replica_differences{job="quorate", instance="n2", flow="well"}'
+        values: '0x180'
+    promql_expr_test:
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowReplicaDiffers", alertstate="firing"})'
+        eval_time: 9m45s
+        exp_samples: []
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowReplicaDiffers", alertstate="firing"})'
+        eval_time: 14m45s
+        exp_samples: []
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowReplicaDiffers", alertstate="firing"})'
+        eval_time: 29m30s
+        exp_samples:
+          - labels: '{flow="a"}'
+            value: 1
+      - expr: 'count by (flow) (ALERTS{alertname="QuorateFlowReplicaDiffers", alertstate="firing"})'
+        eval_time: 44m30s
+        exp_samples: []
   - name: QuorateConfigurationBroken
     interval: 15s
     input_series:

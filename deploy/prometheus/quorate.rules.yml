@@ -284,6 +284,97 @@ groups:
           description: "Clients have wrong or ended credentials, somebody is guessing passwords, or too many slow password checks are waiting."
           runbook: docs/operations/alerts.md#quorateloginsrefused
 
+  - name: quorate-flows
+    rules:
+      # A report of trouble counts for a minute after its worker has left, and another node's worker may be running by then.
+      - alert: QuorateFlowStopped
+        expr: max by (job, flow) (quorate_flow_worker_state{state="stopped"}) == 1 unless max by (job, flow) (quorate_flow_worker_state{state="running"}) == 1 unless max by (job, flow) (quorate_flow_paused) == 1
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Flow {{ $labels.flow }} has stopped"
+          description: "It writes nothing until somebody removes the cause, which its status names. Its messages wait in the backlog."
+          runbook: docs/operations/alerts.md#quorateflowstopped
+      # A worker in trouble gives up its session from time to time; that case has its own alerts.
+      - alert: QuorateFlowWithoutWorker
+        expr: max by (job, flow) (quorate_flow_has_worker) == 0 unless max by (job, flow) (quorate_flow_worker_state{state=~"retrying|stopped"}) == 1 unless max by (job, flow) (quorate_flow_paused) == 1
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Flow {{ $labels.flow }} has no worker"
+          description: "No process has taken the flow's session for two minutes. Its messages wait in the backlog."
+          runbook: docs/operations/alerts.md#quorateflowwithoutworker
+      - alert: QuorateFlowRetrying
+        expr: max by (job, flow) (quorate_flow_worker_state{state="retrying"}) == 1 unless max by (job, flow) (quorate_flow_worker_state{state="running"}) == 1 unless max by (job, flow) (quorate_flow_paused) == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Flow {{ $labels.flow }} has been retrying for five minutes"
+          description: "Its database is unreachable, read-only or overloaded. The flow continues automatically when the database is back."
+          runbook: docs/operations/alerts.md#quorateflowretrying
+      - alert: QuorateFlowBacklogHigh
+        expr: max by (job, flow) (quorate_flow_backlog_ratio) >= 0.5
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The backlog of flow {{ $labels.flow }} is at {{ $value | humanizePercentage }} of its bound"
+          description: "The flow stands still, or writes more slowly than messages arrive."
+          runbook: docs/operations/alerts.md#quorateflowbackloghigh
+      - alert: QuorateFlowBacklogNearlyFull
+        expr: max by (job, flow) (quorate_flow_backlog_ratio) >= 0.8
+        labels:
+          severity: critical
+        annotations:
+          summary: "The backlog of flow {{ $labels.flow }} is nearly full: {{ $value | humanizePercentage }}"
+          description: "At the bound, the cluster refuses publishes to the flow's topics or drops its oldest messages."
+          runbook: docs/operations/alerts.md#quorateflowbacklognearlyfull
+      - alert: QuorateFlowDropping
+        expr: max by (job, flow) (increase(quorate_flow_dropped_total[5m])) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "Flow {{ $labels.flow }} is dropping messages"
+          description: "Its backlog is full. About {{ $value | humanize }} messages were dropped in five minutes and will never be written."
+          runbook: docs/operations/alerts.md#quorateflowdropping
+      - alert: QuorateFlowRefusing
+        expr: max by (job, flow) (increase(quorate_flow_refused_total[5m])) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "Flow {{ $labels.flow }} is refusing publishes"
+          description: "Its backlog is full. About {{ $value | humanize }} publishes to the flow's topics were refused in five minutes."
+          runbook: docs/operations/alerts.md#quorateflowrefusing
+      # The part after `or` finds a counter that was above zero at its first scrape, which `increase` misses.
+      - alert: QuorateFlowDeadLetters
+        expr: sum by (job, flow) (increase(quorate_flow_messages_total{outcome="dead"}[1h]) > 0 or (quorate_flow_messages_total{outcome="dead"} > 0 unless last_over_time(quorate_flow_messages_total{outcome="dead"}[1h] offset 1h)))
+        labels:
+          severity: warning
+        annotations:
+          summary: "Flow {{ $labels.flow }} has new dead letters"
+          description: "About {{ $value | humanize }} messages did not fit the table in the last hour. The database keeps each with its reason."
+          runbook: docs/operations/alerts.md#quorateflowdeadletters
+      - alert: QuorateFlowGap
+        expr: sum by (job, flow) (increase(quorate_flow_gaps_total[1h]) > 0 or (quorate_flow_gaps_total > 0 unless last_over_time(quorate_flow_gaps_total[1h] offset 1h)))
+        labels:
+          severity: critical
+        annotations:
+          summary: "The database of flow {{ $labels.flow }} has lost rows"
+          description: "The database came back without commits that it had confirmed. The cluster cannot deliver those messages again."
+          runbook: docs/operations/alerts.md#quorateflowgap
+      - alert: QuorateFlowReplicaDiffers
+        expr: max by (job, flow) (quorate_flow_replica_differences) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The table of flow {{ $labels.flow }} differs on the replica"
+          description: "The columns on the SQL Server replica are not those on the primary. The flow's status names the differences."
+          runbook: docs/operations/alerts.md#quorateflowreplicadiffers
+
   - name: quorate-care
     rules:
       - alert: QuorateConfigurationBroken

@@ -75,7 +75,6 @@ export const REAL_FLOWS = {
   async 'flows: one without its variable says why it stands, and an operator may pause it but a viewer may not'({ openAt, shoot, accessible, startNode }) {
     const node = await startNode({ [UNSET]: undefined });
     const keys = `from = { topics = ["alarm/#"] }\nto = { postgres = "env:${UNSET}", table = "alarms" }\ncolumns = { text = "payload" }`;
-    // The bound is shown on a flow without a worker, which has no messages in flight.
     const unworked = `[user.absent]\n[flow.unworked]\n${keys}\nworker = "absent"\nbacklog = { messages = 2, full = "drop" }`;
     node.operate('apply', fileWith(node, `[flow.alarms]\n${keys}\n${unworked}`));
     for (const text of ['one', 'two', 'three']) node.publish('alarm/oven', text);

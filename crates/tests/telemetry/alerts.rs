@@ -11,6 +11,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, ensure};
 use quorate_tests::{Cluster, raw, wait_for};
 
+use crate::flows;
 use crate::monitoring::{Monitoring, Target, alerts_of};
 use crate::replay::{Become, Change, Replay};
 
@@ -30,11 +31,21 @@ const RESTARTS: [&str; 1] = ["QuorateRestarting"];
 /// Alerts of the fifth: a node stands still for longer than its lease, again and again.
 const STANDS_STILL: [&str; 1] = ["QuorateLeaseFlapping"];
 
+/// Alerts of the sixth: flows that write nothing get more messages than their backlogs hold.
+const FLOWS_FULL: [&str; 6] = [
+    "QuorateFlowStopped",
+    "QuorateFlowWithoutWorker",
+    "QuorateFlowBacklogHigh",
+    "QuorateFlowBacklogNearlyFull",
+    "QuorateFlowDropping",
+    "QuorateFlowRefusing",
+];
+
 /// The alert of two versions, which takes a node of another one.
 const VERSIONS_MIXED: &str = "QuorateVersionsMixed";
 
 /// Alerts of changed figures.
-const REPLAYED: [&str; 25] = [
+const REPLAYED: [&str; 29] = [
     "QuorateWorkerStuck",
     "QuorateDrainingTooLong",
     VERSIONS_MIXED,
@@ -54,6 +65,10 @@ const REPLAYED: [&str; 25] = [
     "QuorateRevocationListBroken",
     "QuorateRevocationListExpired",
     "QuorateLoginsRefused",
+    "QuorateFlowRetrying",
+    "QuorateFlowDeadLetters",
+    "QuorateFlowGap",
+    "QuorateFlowReplicaDiffers",
     "QuorateConfigurationBroken",
     "QuorateBackupOld",
     "QuorateRetainedGrowing",
@@ -64,6 +79,9 @@ const REPLAYED: [&str; 25] = [
 
 /// Alerts that may fire on a healthy cluster when the machine of the test has little left.
 const OF_THE_MACHINE: [&str; 2] = ["QuorateDiskLow", "QuorateMemoryHigh"];
+
+/// Its alert fires only if every node shows the growth.
+const RETAINED: Change = ("quorate_retained_messages", Become::Growing(1000.0));
 
 const BROKEN: &[Change] = &[
     ("quorate_worker_answers", Become::Value(0.0)),
@@ -86,15 +104,27 @@ const BROKEN: &[Change] = &[
     ("quorate_revocation_list_broken", Become::Value(1.0)),
     ("quorate_revocation_list_expired", Become::Value(1.0)),
     ("quorate_logins_total{method=\"password\",result=\"failed\"}", Become::Growing(20.0)),
+    ("quorate_flow_worker_state", Become::Value(1.0)),
+    ("quorate_flow_messages_total", Become::Growing(1.0)),
+    ("quorate_flow_gaps_total", Become::Growing(1.0)),
+    ("quorate_flow_replica_differences", Become::Value(1.0)),
     ("quorate_configuration_broken", Become::Value(1.0)),
     ("quorate_backup_last_timestamp_seconds", Become::Now(-3.0 * 86_400.0)),
-    ("quorate_retained_messages", Become::Growing(1000.0)),
+    RETAINED,
     ("process_resident_memory_bytes", Become::Value(1e15)),
     ("process_open_fds", Become::Value(1e12)),
 ];
 
-/// The series of a listener with a revocation list, which the cluster of this test does not have.
-const REVOCATION_LIST: &str = "quorate_revocation_list_broken{listener=\"tls\"} 0\nquorate_revocation_list_expired{listener=\"tls\"} 0\n";
+/// The series of a listener with a certificate and a revocation list, which the cluster of this test does not have.
+const TLS_LISTENER: &str = "quorate_certificate_expiry_timestamp_seconds{listener=\"tls\"} 1e11\n\
+                            quorate_revocation_list_broken{listener=\"tls\"} 0\n\
+                            quorate_revocation_list_expired{listener=\"tls\"} 0\n";
+
+/// The series of a flow with a database, which the cluster of this test does not have either.
+const FLOW: &str = "quorate_flow_worker_state{flow=\"a\",state=\"retrying\"} 0\n\
+                    quorate_flow_messages_total{flow=\"a\",outcome=\"dead\"} 0\n\
+                    quorate_flow_gaps_total{flow=\"a\"} 0\n\
+                    quorate_flow_replica_differences{flow=\"a\"} 0\n";
 
 /// Runs all of it.
 pub fn run(rules: &Path) -> Result<()> {
@@ -104,6 +134,7 @@ pub fn run(rules: &Path) -> Result<()> {
         .chain(&BAD_CLIENTS)
         .chain(&RESTARTS)
         .chain(&STANDS_STILL)
+        .chain(&FLOWS_FULL)
         .chain(&REPLAYED)
         .copied()
         .collect();
@@ -125,6 +156,7 @@ pub fn run(rules: &Path) -> Result<()> {
     lost_nodes(&monitoring, &mut cluster)?;
     restarts(&monitoring, &mut cluster)?;
     stands_still(&monitoring, &cluster)?;
+    flows_full(&monitoring, &cluster)?;
     ensure!(!monitoring.told().iter().any(|(_, name, _)| name.contains("broken")), "{:?}", monitoring.told());
     drop(monitoring);
     drop(cluster);
@@ -225,6 +257,24 @@ fn stands_still(monitoring: &Monitoring, cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
+fn flows_full(monitoring: &Monitoring, cluster: &Cluster) -> Result<()> {
+    flows::define(cluster)?;
+    wait_for("the backlogs of flows to overflow", || {
+        flows::overfill(cluster).ok()?;
+        let firing = monitoring.firing().ok()?;
+        FLOWS_FULL.iter().all(|alert| firing.contains(*alert)).then_some(())
+    })
+    .with_context(|| format!("these fire: {:?}", monitoring.firing()))?;
+    for place in 0..cluster.nodes.len() {
+        check_format(&cluster.get(place, "/metrics")?.1)?;
+    }
+    monitoring.wait_told(&FLOWS_FULL, "firing")?;
+    flows::remove(cluster)?;
+    monitoring.wait_told(&FLOWS_FULL, "resolved")?;
+    phase("flows that write nothing", &FLOWS_FULL);
+    Ok(())
+}
+
 /// What promtool thinks of names, units and HELP.
 fn check_format(metrics: &str) -> Result<()> {
     let mut promtool = Command::new("promtool")
@@ -267,9 +317,9 @@ fn replayed(rules: &Path, metrics: &[String]) -> Result<()> {
     let [first, second, third] = metrics else { anyhow::bail!("three nodes were asked") };
     let newer = third.replace(VERSION, &format!("{VERSION}9."));
     let shown = [
-        ("breaks", Replay::start(format!("{first}{REVOCATION_LIST}"), BROKEN)?),
-        ("well", Replay::start(second.clone(), &[])?),
-        ("old", Replay::start(third.clone(), &[])?),
+        ("breaks", Replay::start(format!("{first}{TLS_LISTENER}{FLOW}"), BROKEN)?),
+        ("well", Replay::start(second.clone(), &[RETAINED])?),
+        ("old", Replay::start(third.clone(), &[RETAINED])?),
     ];
     let target = |(instance, replay): (&str, &Replay)| Target {
         address: format!("127.0.0.1:{}", replay.server.port),
@@ -279,11 +329,11 @@ fn replayed(rules: &Path, metrics: &[String]) -> Result<()> {
     let targets: Vec<Target> = shown.iter().map(|(name, replay)| target((name, replay))).collect();
     let monitoring = Monitoring::start("replayed", rules, &targets)?;
     healthy(&monitoring, 3)?;
-    let (_, breaks) = &shown[0];
+    let set_broken = |broken| shown.iter().for_each(|(_, replay)| replay.set_broken(broken));
     let figures: Vec<&str> = REPLAYED.into_iter().filter(|alert| *alert != VERSIONS_MIXED).collect();
-    breaks.set_broken(true);
+    set_broken(true);
     monitoring.wait_told(&figures, "firing")?;
-    breaks.set_broken(false);
+    set_broken(false);
     monitoring.wait_told(&figures, "resolved")?;
     let told = monitoring.told();
     let wrong = told.iter().find(|(_, name, on)| on == "well" || on == "old" || name.contains("broken"));

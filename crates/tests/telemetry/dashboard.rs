@@ -10,10 +10,14 @@ use quorate_tests::load::{Load, Shape};
 use quorate_tests::{Cluster, wait_for};
 use serde_json::Value;
 
+use crate::flows;
 use crate::monitoring::{Monitoring, Target};
 
 /// Titles of panels whose queries have no result on this cluster, with the reason.
-const EMPTY: [(&str, &str); 1] = [("Alerts", "nothing fires when all is well")];
+const EMPTY: [(&str, &str); 2] = [
+    ("Alerts", "an alert fires only after its wait"),
+    ("Flow dead letters", "they are counted in a database"),
+];
 
 /// A query, with the panel that it is of.
 struct Query {
@@ -38,6 +42,8 @@ pub fn run(rules: &Path, dashboard: &Path) -> Result<()> {
     }
     ensure!(queries.len() > 20, "the dashboard has {} queries only", queries.len());
     let cluster = Cluster::start("telemetry-dashboard", 3)?;
+    flows::define(&cluster)?;
+    flows::overfill(&cluster)?;
     let targets = cluster.nodes.iter().map(|node| Target {
         address: node.admin.clone(),
         path: "/metrics".to_owned(),

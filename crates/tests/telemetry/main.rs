@@ -11,6 +11,7 @@
 
 mod alerts;
 mod dashboard;
+mod flows;
 mod http;
 mod monitoring;
 mod replay;

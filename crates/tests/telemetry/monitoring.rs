@@ -39,9 +39,15 @@ pub fn alerts_of(rules: &str) -> Vec<String> {
     rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ").map(str::to_owned)).collect()
 }
 
-/// The rules with times that a test can wait for: seconds for minutes and hours, in `for` and in ranges.
+/// The rules with times that a test can wait for: seconds for minutes and hours, in `for`, ranges and offsets.
 pub fn shortened(rules: &str) -> String {
-    let times = [("[5m]", "[5s]"), ("[10m]", "[30s]"), ("[30m]", "[20s]"), ("[1h]", "[8s]")];
+    let times = [
+        ("[5m]", "[5s]"),
+        ("[10m]", "[30s]"),
+        ("[30m]", "[45s]"),
+        ("[1h]", "[8s]"),
+        ("offset 1h", "offset 8s"),
+    ];
     let lines = rules.lines().map(|line| match line.trim_start().starts_with("for: ") {
         true => "        for: 1s".to_owned(),
         false => times.iter().fold(line.to_owned(), |line, (long, short)| line.replace(long, short)),
