@@ -177,7 +177,8 @@ impl Cluster {
 /// # Errors
 /// When one is refused, or the connection ends.
 pub fn publish(port: u16, messages: impl IntoIterator<Item = (String, String)>) -> Result<()> {
-    let (mut client, _) = Raw::connect(port, &Connect::transient(""))?;
+    let (mut client, _) =
+        wait_for("the node to take a publisher", || Raw::connect(port, &Connect::transient("")).ok())?;
     let messages: Vec<_> = messages.into_iter().collect();
     for window in messages.chunks(WINDOW) {
         for (topic, payload) in window {
