@@ -216,7 +216,8 @@ fn no_publisher_notices_that_the_database_is_away() {
         back.elapsed().as_secs_f64()
     );
     let_pass(CALM);
-    let record = plant.judge("no_publisher_notices_that_the_database_is_away", &database, &faults);
+    let (record, _cluster) =
+        plant.judge("no_publisher_notices_that_the_database_is_away", &database, &faults);
     assert_eq!(record.refused, 0, "refused messages");
     assert_eq!(record.disconnects, 0, "disconnects");
     assert!(record.longest_wait < STALL, "a publisher waited for {:?}", record.longest_wait);

@@ -70,6 +70,11 @@ impl Patroni {
         let superuser = format!("postgres://postgres:{PASSWORD}@{}/postgres{WRITABLE}", group.hosts());
         group.psql(&superuser, &format!("CREATE ROLE flow LOGIN PASSWORD '{PASSWORD}'")).unwrap();
         group.psql(&superuser, "CREATE DATABASE plant OWNER flow").unwrap();
+        // A standby that has not replayed the database yet refuses the login, and psql then tries no further host.
+        for host in group.hosts().split(',') {
+            let url = format!("postgres://flow:{PASSWORD}@{host}/plant");
+            wait_seldom("every member to have the database", || group.psql(&url, "SELECT 1").ok());
+        }
         group.sql("CREATE TABLE probes (number integer)").unwrap();
         fs::write(group.url_file(), group.url()).unwrap();
         Some(group)

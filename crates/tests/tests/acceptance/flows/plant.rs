@@ -63,8 +63,9 @@ impl Plant {
         killed
     }
 
-    /// Ends the load, waits for the flow, and requires sound tables. Prints the test's line, with `faults` in it.
-    pub fn judge(self, test: &str, database: &dyn Database, faults: &str) -> Record {
+    /// Ends the load, waits for the flow, and requires sound tables. Prints the test's line, with `faults` in it. The
+    /// cluster keeps its log if the caller fails while holding it.
+    pub fn judge(self, test: &str, database: &dyn Database, faults: &str) -> (Record, Cluster) {
         let Plant { publishers, start, cluster } = self;
         let record = publishers.end();
         let (seconds, acknowledged) = (start.elapsed().as_secs_f64(), record.acknowledged.len());
@@ -73,9 +74,12 @@ impl Plant {
         let status = cluster.wait_flow_dry(FLOW);
         let tables = read_tables(database).unwrap();
         let flags = judge(&record.acknowledged, &tables);
+        // A node that gets no processor time loses its lease, and with it its clients.
+        let declared_down = cluster.log().unwrap().matches("this node was declared down").count();
         let summary = format!(
             "{test}: {acknowledged} acknowledged in {seconds:.0} s ({:.0}/s, {PUBLISHERS} publishers, {TOPICS} topics), \
-             {} rows, {} dead letters, {} flags; {faults}; publishers: {} refused, {} disconnects, longest wait {} ms",
+             {} rows, {} dead letters, {} flags; {faults}; {declared_down} times a running node was declared down; \
+             publishers: {} refused, {} disconnects, longest wait {} ms",
             acknowledged as f64 / seconds,
             tables.rows.len(),
             tables.dead.len(),
@@ -89,7 +93,7 @@ impl Plant {
         println!("{summary}; {doctored} doctored results flagged");
         assert_eq!(status.unwrap().gap, None, "the flow has reported lost commits");
         cluster.check_log().unwrap();
-        record
+        (record, cluster)
     }
 }
 
