@@ -37,7 +37,7 @@ fn one_too_wide(plant: &Plant<impl Database>, count: u32) {
     assert_eq!(plant.sql("SELECT messages FROM quorate_position"), [all.to_string()]);
     let listed = plant.json("flow dead list readings", 0);
     let [letter] = listed["letters"].as_array().unwrap().as_slice() else { panic!("{listed}") };
-    assert!(letter["topic"] == WIDE && letter["payload"] == wide.to_string(), "{letter}");
+    assert!(letter["topic"] == WIDE && letter["payload"].as_str() == Some(&wide.to_string()), "{letter}");
     assert!(!letter["reason"].as_str().unwrap().is_empty(), "{letter}");
     plant.wait_metric("readings", "messages_total outcome=\"row\"", f64::from(count - 1));
     plant.wait_metric("readings", "messages_total outcome=\"dead\"", 1.0);
