@@ -54,7 +54,7 @@ fn program(name: &str) -> Option<PathBuf> {
     let folders = std::env::split_paths(&path).chain(["/usr/sbin".into()]);
     let found = folders.map(|folder| folder.join(name)).find(|file| file.exists());
     if found.is_none() {
-        println!("skipped: {name} is not installed");
+        eprintln!("skipped: {name} is not installed");
     }
     found
 }

@@ -28,7 +28,7 @@ impl Bridge {
     /// Returns when a first message has become a row. Says "skipped" and returns `None` if a program is missing.
     pub fn start(database: &Postgres) -> Option<Bridge> {
         let Some(python) = std::env::var_os("QUORATE_MQ_BRIDGE") else {
-            println!("skipped: QUORATE_MQ_BRIDGE is not set");
+            eprintln!("skipped: QUORATE_MQ_BRIDGE is not set");
             return None;
         };
         let mut mosquitto = Command::new(program("mosquitto")?);

@@ -112,6 +112,8 @@ fn out_of_order<'a>(found: impl IntoIterator<Item = &'a Found>) -> Vec<Flag> {
     found.into_iter().filter(is_late).map(|found| Flag::OutOfOrder(found.reading)).collect()
 }
 
+type Doctor<'a> = &'a dyn Fn(&mut Tables);
+
 /// Doctors sound tables in several ways, and requires exactly the right flag for each. Returns the number of ways.
 pub fn assert_doctoring_is_flagged(acknowledged: &BTreeSet<Reading>, sound: &Tables) -> usize {
     let first = sound.rows.len() / 3;
@@ -121,7 +123,7 @@ pub fn assert_doctoring_is_flagged(acknowledged: &BTreeSet<Reading>, sound: &Tab
     let second = first + 1 + sound.rows[first + 1..].iter().position(is_same_stream).expect("a later row");
     let letter = sound.dead.first().expect("a dead letter");
     let stranger = written(Reading { publisher: u64::from(u32::MAX), sequence: 0 }, 0);
-    let ways: [(Flag, &dyn Fn(&mut Tables)); 6] = [
+    let ways: [(Flag, Doctor); 6] = [
         (Flag::Missing(row.reading), &|tables| drop(tables.rows.remove(first))),
         (Flag::Missing(letter.reading), &|tables| drop(tables.dead.remove(0))),
         (Flag::Twice(row.reading), &|tables| tables.rows.insert(first, row.clone())),

@@ -65,6 +65,7 @@ impl Plant {
 
     /// Ends the load, waits for the flow, and requires sound tables. Prints the test's line, with `faults` in it. The
     /// cluster keeps its log if the caller fails while holding it.
+    #[allow(clippy::print_stdout)]
     pub fn judge(self, test: &str, database: &dyn Database, faults: &str) -> (Record, Cluster) {
         let Plant { publishers, start, cluster } = self;
         let record = publishers.end();
