@@ -37,9 +37,10 @@ pub async fn apply(admin: AdminState, files: Vec<PathBuf>) {
         }
         tokio::time::sleep(ADMISSION_LOOK_EVERY).await;
     }
-    // Another node may have applied them, and a flow must not miss what this node's first clients publish.
-    while is_first_start && flows::settle(&admin, flow_sessions(&admin)).await.is_err() {
-        tokio::time::sleep(ADMISSION_LOOK_EVERY).await;
+    // Another node may have applied them, and a flow must not miss what this node's first clients publish. One attempt is enough:
+    // a partition without a majority must not keep the node from starting.
+    if is_first_start && flows::settle(&admin, flow_sessions(&admin)).await.is_err() {
+        tracing::warn!("a flow's partition has not confirmed its topics; the node starts without that");
     }
     admin.access.set_awaits_files(false);
 }
