@@ -9,6 +9,10 @@ pub const TICK: Duration = Duration::from_millis(50);
 /// what has come meanwhile.
 pub const PASSES_PER_TURN_MAX: usize = 16;
 
+/// Entries that one pass reads from the disk to deliver their messages; further deliveries are postponed. A turn then reads
+/// about 512 at most, mostly neighbours that one read of the disk brings together.
+pub const DELIVERY_READS_PER_PASS_MAX: usize = 32;
+
 /// Raft ticks between heartbeats.
 pub const HEARTBEAT_TICKS: usize = 2;
 

@@ -246,6 +246,7 @@ pub struct Node {
     wills_due: bool,
     /// As leader: the deliveries of this pass, batched by receiving node.
     deliveries: BTreeMap<(NodeId, Incarnation, GroupId), DeliveryBatch>,
+    pace: deliver::DeliveryPace,
     /// The groups that this node led at the end of the last pass.
     leads: BTreeSet<GroupId>,
     /// When placement was last checked.
@@ -315,6 +316,7 @@ impl Node {
             wills: Wills::default(),
             wills_due: false,
             deliveries: BTreeMap::new(),
+            pace: deliver::DeliveryPace::default(),
             leads: BTreeSet::new(),
             placed_at: now,
             wall_clock: WallClock::default(),
@@ -539,6 +541,7 @@ impl Node {
             || self.connections.subscribes.has_work()
             || self.retained_bounds.has_ready()
             || self.retained.has_work()
+            || self.pace.has_work()
     }
 
     /// The next thing for the shell to do.
@@ -761,6 +764,7 @@ impl Node {
         for (group, effect) in effects {
             self.effect(group, effect);
         }
+        self.resume_deliveries();
         self.flush_deliveries();
         if std::mem::take(&mut self.wills_due) {
             self.route_wills(now);

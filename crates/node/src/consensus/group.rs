@@ -279,6 +279,11 @@ impl Group {
         self.raw.store().body(index)
     }
 
+    /// Whether [`Group::body`] has an entry without reading the disk.
+    pub fn has_in_memory(&self, index: LogIndex) -> bool {
+        self.raw.store().has_in_memory(index)
+    }
+
     /// The data of the entries that are in the log and not applied.
     pub fn unapplied(&self) -> impl Iterator<Item = Bytes> {
         let indexes = self.applied.index + 1..=self.raw.raft.raft_log.last_index();

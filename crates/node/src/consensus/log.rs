@@ -201,6 +201,11 @@ impl GroupLog {
         }
     }
 
+    /// Whether [`GroupLog::body`] has an entry without reading the disk.
+    pub fn has_in_memory(&self, index: LogIndex) -> bool {
+        self.in_window(index.0).is_some()
+    }
+
     /// Whether Raft asked for a snapshot that the checkpoint cannot give yet; asking clears it.
     pub fn take_snapshot_wanted(&self) -> bool {
         self.snapshot_wanted.replace(false)

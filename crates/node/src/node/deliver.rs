@@ -1,21 +1,25 @@
 //! Messages of durable sessions on their way from the partition's leader to the connection that holds the session.
 //!
-//! Owns: batches per node, and on the receiving side the check that nothing is missing and nothing comes twice.
+//! Owns: batches per node, the pace at which bodies are read from the disk, and on the receiving side the check that nothing is
+//! missing and nothing comes twice.
 //! Does not: assign packet identifiers; the partition did.
 //! Invariants: a connection sees its deliveries, and no one else's, without gap and each once, whatever leaders and
 //! links do; one that has lost its session hears of it, however long its node was cut off.
 //! Spec: contract D5, D7, D15.
 
 use core::time::Duration;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, VecDeque};
 
 use quorate_codec::ReasonCode;
 use quorate_state::effect::Deliver;
 use quorate_state::partition::Partition;
-use quorate_state::{ConnId, DeliverySeq, GroupId, Incarnation, Message, NodeId, Owner, SessionId};
+use quorate_state::{ConnId, DeliverySeq, GroupId, Incarnation, LogIndex, Message, NodeId, Owner, SessionId};
 
 use super::Node;
 use crate::action::{Action, Note};
 use crate::edge::{ClientEvent, SessionDelivery};
+use crate::limits::DELIVERY_READS_PER_PASS_MAX;
 use crate::peer::PeerMessage;
 
 /// How often a connection reports a gap.
@@ -24,9 +28,16 @@ const RESYNC_EVERY: Duration = Duration::from_millis(100);
 /// Bytes of messages in one `Deliver` frame.
 const DELIVER_BYTES_MAX: usize = 256 * 1024;
 
+/// Deliveries of a postponed session that are taken from the partition at a time.
+const RESUMED_AT_ONCE: usize = 64;
+
 impl Node {
     /// As leader: a message is in flight to the owner of its session.
     pub(super) fn deliver(&mut self, group: GroupId, deliver: Deliver) {
+        let key = (group, deliver.session);
+        if self.pace.is_postponed(key) || !self.may_read(group, &deliver) {
+            return self.pace.postpone(key, deliver.seq);
+        }
         let identifiers = self
             .groups
             .get(&group)
@@ -62,6 +73,28 @@ impl Node {
         batch.items.push((deliver.owner.conn, deliver.session, delivery));
         if batch.bytes >= DELIVER_BYTES_MAX {
             self.flush_deliveries();
+        }
+    }
+
+    /// Whether the body is in memory, or this pass may still read it.
+    fn may_read(&mut self, group: GroupId, deliver: &Deliver) -> bool {
+        let index = deliver.message.index;
+        let is_in_memory = self.groups.get(&group).is_none_or(|group| group.has_in_memory(index));
+        deliver.received || is_in_memory || self.pace.take_read(group, index)
+    }
+
+    /// Goes on with postponed sessions, in turn, as far as the reads of one pass reach.
+    pub(super) fn resume_deliveries(&mut self) {
+        self.pace.reads = 0;
+        while let Some(((group, session), from)) = self.pace.next() {
+            let mut from = Some(from);
+            while let Some(seq) = from.filter(|_| !self.pace.is_postponed((group, session))) {
+                let some: Vec<Deliver> = self.read_led(group, |partition| {
+                    partition.inflight_of_session(session, seq).take(RESUMED_AT_ONCE).collect()
+                });
+                from = some.last().map(|last| DeliverySeq(last.seq.0 + 1));
+                some.into_iter().for_each(|deliver| self.deliver(group, deliver));
+            }
         }
     }
 
@@ -178,4 +211,62 @@ impl Node {
 pub(super) struct DeliveryBatch {
     bytes: usize,
     items: Vec<(ConnId, SessionId, SessionDelivery)>,
+}
+
+type SessionKey = (GroupId, SessionId);
+
+/// Spreads reads of the disk over passes. A resumed session may have 16,384 messages in flight, each in an entry of its own; a worker
+/// that read them in one turn would miss the renewal of its lease.
+#[derive(Debug, Default)]
+pub(super) struct DeliveryPace {
+    /// Entries read in this pass.
+    reads: usize,
+    /// Further messages of this entry come from the reader's cache.
+    last_read: Option<(GroupId, LogIndex)>,
+    /// The first delivery of each session that was not sent. The partition has it and all after it.
+    postponed: BTreeMap<SessionKey, DeliverySeq>,
+    /// The same sessions, longest waiting first.
+    line: VecDeque<SessionKey>,
+}
+
+impl DeliveryPace {
+    pub(super) fn has_work(&self) -> bool {
+        !self.line.is_empty()
+    }
+
+    fn is_postponed(&self, session: SessionKey) -> bool {
+        self.postponed.contains_key(&session)
+    }
+
+    /// A new connection counts from 1 again, and a resync goes back: the lower number covers both.
+    fn postpone(&mut self, session: SessionKey, seq: DeliverySeq) {
+        match self.postponed.entry(session) {
+            Entry::Occupied(mut first) => *first.get_mut() = seq.min(*first.get()),
+            Entry::Vacant(place) => {
+                place.insert(seq);
+                self.line.push_back(session);
+            }
+        }
+    }
+
+    fn take_read(&mut self, group: GroupId, index: LogIndex) -> bool {
+        if self.last_read == Some((group, index)) {
+            return true;
+        }
+        if self.reads >= DELIVERY_READS_PER_PASS_MAX {
+            return false;
+        }
+        self.reads += 1;
+        self.last_read = Some((group, index));
+        true
+    }
+
+    /// Takes the next session out of the line, if there are reads left for it.
+    fn next(&mut self) -> Option<(SessionKey, DeliverySeq)> {
+        if self.reads >= DELIVERY_READS_PER_PASS_MAX {
+            return None;
+        }
+        let session = self.line.pop_front()?;
+        self.postponed.remove_entry(&session)
+    }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::BytesMut;
 use quorate_codec::{
@@ -26,14 +27,15 @@ mod election;
 mod fresh_lease;
 mod listing;
 mod membership;
+mod pace;
 mod retained;
 mod shares;
 mod takeover;
 mod wills;
 
-/// A log in memory, written when the node asks for it.
+/// A log in memory, written when the node asks for it, and how many bodies were read from it.
 #[derive(Default)]
-struct MemoryLog(Mutex<BTreeMap<(GroupId, u64), StoredEntry>>);
+struct MemoryLog(Mutex<BTreeMap<(GroupId, u64), StoredEntry>>, AtomicUsize);
 
 impl MemoryLog {
     fn write(&self, records: &[LogRecord]) {
@@ -64,6 +66,7 @@ impl LogSource for MemoryLog {
     }
 
     fn body(&self, group: GroupId, index: LogIndex) -> Option<Bytes> {
+        self.1.fetch_add(1, Ordering::Relaxed);
         self.0.lock().unwrap().get(&(group, index.0)).map(|entry| entry.data.clone())
     }
 }
@@ -81,6 +84,8 @@ struct Member {
     checkpoints: BTreeMap<GroupId, Records>,
     /// Commit indexes as written.
     commits: BTreeMap<GroupId, u64>,
+    /// The most bodies that one turn has read from the log.
+    most_reads: usize,
     operated: BTreeMap<OperationNumber, Result<(), String>>,
 }
 
@@ -179,6 +184,7 @@ fn member(config: NodeConfig, groups: Vec<RestoredGroup>, now: Duration) -> Memb
         stopped: None,
         checkpoints,
         commits: BTreeMap::new(),
+        most_reads: 0,
         operated: BTreeMap::new(),
     }
 }
@@ -193,6 +199,10 @@ impl World {
     }
 
     fn of_nodes(records: Vec<NodeRecord>, seed: u64) -> World {
+        World::with_memory(records, seed, MemoryShares::default())
+    }
+
+    fn with_memory(records: Vec<NodeRecord>, seed: u64, memory: MemoryShares) -> World {
         let now = Duration::from_secs(100);
         let mut world = World {
             now,
@@ -212,7 +222,7 @@ impl World {
             elsewhere: BTreeMap::new(),
         };
         for record in &records {
-            let config = config_with_seed(record.clone(), seed);
+            let config = NodeConfig { memory, ..config_with_seed(record.clone(), seed) };
             let groups = Node::bootstrap_groups(&config.cluster, &config.partition, &records, record.id);
             world.members.insert(record.id, member(config, groups, now));
         }
@@ -236,6 +246,7 @@ impl World {
         let now = self.now;
         let member = self.members.get_mut(&id).unwrap();
         member.node.turn(now);
+        member.most_reads = member.most_reads.max(member.log.1.swap(0, Ordering::Relaxed));
         let mut later = Vec::new();
         let mut written = BTreeMap::new();
         while let Some(action) = member.node.poll_action() {
