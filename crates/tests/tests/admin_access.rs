@@ -110,7 +110,8 @@ fn every_described_route_refuses_those_below_its_role() -> Result<()> {
             assert_eq!(status(None)? == 401, !is_probe, "{line} without a token");
             let reads = (method == "GET" && route != "/v1/retained/message") || route == "/v1/policy/test";
             assert_eq!(status(Some(&viewer))? == 403, !reads, "{line} as a viewer");
-            let administers = !reads && route.split('/').any(|segment| for_admins.contains(&segment));
+            let administers = line == "DELETE /v1/flows/name"
+                || !reads && route.split('/').any(|segment| for_admins.contains(&segment));
             assert_eq!(status(Some(&operator))? == 403, administers, "{line} as an operator");
         }
     }

@@ -57,7 +57,7 @@ fn unreadable_document_admits_nobody_until_it_is_removed() {
         ("ban", "network:192.0.2.1/24", json!({})),
         ("user", "eve", json!({ "roles": ["undefined"] })),
         ("user", "eve", json!({ "password": "in the clear" })),
-        ("flow", "out", json!({})),
+        ("site", "out", json!({})),
     ] {
         let mut definitions = enforcing();
         update(&mut definitions, false, &[(kind, name, document)]);

@@ -80,18 +80,18 @@ fn all_problems_are_listed_where_they_were_written() {
         ("role", "new", json!({ "rules": ["allow"] })),
         ("user", "amy", json!({ "roles": ["sensor", "new", "absent"] })),
         ("topic", "a/#", json!({ "dead_letter": "a/dead" })),
-        ("flow", "out", Value::Null),
+        ("site", "out", Value::Null),
     ];
-    let places = "ban network:192.0.2.9/24: ; flow out: ; role new: rules.0; user amy: roles.2; topic a/#: dead_letter";
+    let places = "ban network:192.0.2.9/24: ; role new: rules.0; site out: ; user amy: roles.2; topic a/#: dead_letter";
     assert_eq!(apply(&mut definitions, &[], &written).unwrap_err(), places);
 }
 
 #[test]
 fn change_has_to_repair_an_unreadable_document() {
     let (mut definitions, _) = plant();
-    store(&mut definitions, vec![(key("flow", "out").unwrap(), Some(Bytes::from("{}")))]);
+    store(&mut definitions, vec![(key("site", "out").unwrap(), Some(Bytes::from("{}")))]);
     let amy = ("user", "amy", json!({ "roles": ["sensor"] }));
-    assert_eq!(apply(&mut definitions, &[], std::slice::from_ref(&amy)).unwrap_err(), "flow out: ");
-    let changes = apply(&mut definitions, &[], &[amy, ("flow", "out", Value::Null)]);
-    assert_eq!(changes.unwrap(), "removed flow out; added user amy");
+    assert_eq!(apply(&mut definitions, &[], std::slice::from_ref(&amy)).unwrap_err(), "site out: ");
+    let changes = apply(&mut definitions, &[], &[amy, ("site", "out", Value::Null)]);
+    assert_eq!(changes.unwrap(), "removed site out; added user amy");
 }
