@@ -29,6 +29,7 @@ fn map(input: &[u8]) {
         qos: QoS::AtMostOnce,
         retain: false,
         properties: Vec::new(),
+        more: None,
         payload: Bytes::copy_from_slice(payload),
         received: Default::default(),
     };

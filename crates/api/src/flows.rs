@@ -25,6 +25,8 @@ pub struct FlowStatus {
     pub kind: FlowKind,
     /// Its table, with the schema if the definition names one, or the remote of a bridge.
     pub target: String,
+    /// The URL of its archive.
+    pub archive: Option<String>,
     /// The topic filters whose messages it takes.
     pub topics: Vec<String>,
     /// The topic filters to which a bridge brings messages.
@@ -66,6 +68,8 @@ pub enum FlowKind {
     Amqp,
     /// A webhook.
     Http,
+    /// An archive, and nothing behind it.
+    Archive,
 }
 
 /// What a flow is doing.
@@ -127,6 +131,8 @@ pub struct FlowBacklog {
 pub struct FlowCounts {
     /// Written as rows.
     pub rows: u64,
+    /// Stored in an archive.
+    pub archived: u64,
     /// Taken by the remote of a bridge.
     pub sent: u64,
     /// Brought into the cluster by a bridge.
@@ -268,13 +274,14 @@ impl FlowKind {
             FlowKind::Mqtt => "mqtt",
             FlowKind::Amqp => "amqp",
             FlowKind::Http => "http",
+            FlowKind::Archive => "archive",
         }
     }
 
-    /// Whether the flow is a bridge. Otherwise it writes a table.
+    /// Whether the flow is a bridge. Otherwise it writes a table or an archive.
     pub fn is_bridge(self) -> bool {
         match self {
-            FlowKind::Postgres | FlowKind::Mssql => false,
+            FlowKind::Postgres | FlowKind::Mssql | FlowKind::Archive => false,
             FlowKind::Mqtt | FlowKind::Amqp | FlowKind::Http => true,
         }
     }
@@ -307,9 +314,20 @@ impl FlowState {
 impl FlowCounts {
     /// Adds other counts to these.
     pub fn add(&mut self, other: FlowCounts) {
-        let FlowCounts { rows, sent, received, looped, dead, left_out, repeated, qos0_written, qos0_dropped } =
-            other;
+        let FlowCounts {
+            rows,
+            archived,
+            sent,
+            received,
+            looped,
+            dead,
+            left_out,
+            repeated,
+            qos0_written,
+            qos0_dropped,
+        } = other;
         self.rows = self.rows.saturating_add(rows);
+        self.archived = self.archived.saturating_add(archived);
         self.sent = self.sent.saturating_add(sent);
         self.received = self.received.saturating_add(received);
         self.looped = self.looped.saturating_add(looped);

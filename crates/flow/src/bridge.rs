@@ -8,6 +8,7 @@
 
 mod amqp;
 mod answers;
+mod archiving;
 mod copies;
 mod courier;
 mod limits;
@@ -16,6 +17,7 @@ mod outbox;
 mod port;
 mod relay;
 mod tls;
+mod unarchived;
 mod uplink;
 mod webhook;
 
@@ -93,9 +95,16 @@ pub(crate) async fn work(
             }
         }
     };
+    let archiving = async {
+        match assignment.flow.archive.as_ref().filter(|_| !assignment.flow.paused) {
+            Some(archive) => Box::pin(archiving::run(assignment, archive, &port)).await,
+            None => pending().await,
+        }
+    };
     let outcome = tokio::select! {
         error = port.exchange(&mut connection) => Err(error),
         () = carrying => Ok(GIVE_WAY),
+        _ = archiving => Ok(GIVE_WAY),
     };
     port.end();
     let pause = outcome?;

@@ -4,6 +4,8 @@
 //! repeat; those are the same for every database, and in `writer`.
 //! Invariants: every call ends within a bound of its implementation, even if the server is silent.
 
+use std::ops::Range;
+
 use jiff::Timestamp;
 
 use crate::message::Message;
@@ -21,6 +23,8 @@ pub const DEAD_TABLE: &str = "quorate_dead";
 pub struct Table {
     /// The flow's name.
     pub flow: String,
+    /// For a replay: the name under which its position is stored. Its dead letters are the flow's.
+    pub replay: Option<String>,
     /// `None` for the login's default.
     pub schema: Option<String>,
     /// The table's name.
@@ -29,6 +33,13 @@ pub struct Table {
     pub columns: Vec<(String, Kind)>,
     /// Indices into `columns`. With a key a row replaces the one that has the same.
     pub key: Vec<usize>,
+}
+
+impl Table {
+    /// The name in [`POSITION_TABLE`].
+    pub fn owner(&self) -> &str {
+        self.replay.as_deref().unwrap_or(&self.flow)
+    }
 }
 
 /// A row of [`POSITION_TABLE`]: how far a flow has written one history.
@@ -142,6 +153,13 @@ pub trait Database: Send {
 
     /// Deletes these dead letters of the flow, and says how many of them there were.
     fn delete_dead(&mut self, ids: &[i64]) -> impl Future<Output = Result<u64, Trouble>> + Send;
+
+    /// Deletes the rows whose time in this column is in a span, and says how many there were. Nothing else is part of its transaction.
+    fn delete_rows(
+        &mut self,
+        column: &str,
+        span: Range<Timestamp>,
+    ) -> impl Future<Output = Result<u64, Trouble>> + Send;
 
     /// Commits. After an error the outcome is unknown, and only [`Database::progress`] of a new connection tells it.
     fn commit(&mut self) -> impl Future<Output = Result<(), Trouble>> + Send;

@@ -6,6 +6,7 @@
 //! See: docs/operations/flow-reference.md.
 
 pub mod amqp;
+pub mod archive;
 mod bridge;
 mod columns;
 mod conditions;
@@ -27,6 +28,7 @@ use std::num::NonZeroU64;
 use quorate_codec::TopicFilter;
 use serde_json::Value;
 
+use crate::definition::archive::Archive;
 pub use crate::definition::bridge::Bridge;
 pub use crate::definition::endpoint::{Endpoint, Scheme, TlsFiles};
 pub use crate::definition::fields::Problem;
@@ -50,6 +52,8 @@ pub struct Flow {
     pub retained: bool,
     /// What it does with messages.
     pub work: Work,
+    /// Where it stores each message first.
+    pub archive: Option<Archive>,
     /// The bound on waiting messages.
     pub backlog: Backlog,
     /// Whether messages wait instead of being written.
@@ -67,6 +71,8 @@ pub enum Work {
     Table(Box<TableFlow>),
     /// It carries them to or from another system.
     Bridge(Box<Bridge>),
+    /// It only archives them.
+    Archive,
 }
 
 /// How many messages may wait for a flow, and what happens then.
@@ -86,6 +92,8 @@ pub enum Full {
     Refuse,
     /// Waiting messages are dropped and counted.
     Drop,
+    /// Messages wait for the table in the archive. If that is away too, publishers are refused.
+    Archive,
 }
 
 impl Flow {
@@ -112,6 +120,13 @@ impl Flow {
                 topics.zip(fields.required("to", "", amqp::target).map(Bridge::AmqpOut)).map(bridge)
             } else if has("/to/http") {
                 topics.zip(fields.required("to", "", webhook::read).map(Bridge::Webhook)).map(bridge)
+            } else if has("/archive") && !has("/to") && !has("/columns") {
+                topics.map(|topics| (topics, Work::Archive))
+            } else if document.get("to").is_some_and(Value::is_string) || has("/to/archive") {
+                let mend = r#"name a database or a remote in it; for an archive alone, write `archive = "s3://…"` instead"#;
+                let mut problems = problem("expected a table with a target", mend);
+                problems.iter_mut().for_each(|problem| problem.path.push("to".to_owned()));
+                return Err(problems);
             } else {
                 let table = table::read(name, document, topics.as_deref(), &mut fields);
                 topics.zip(table.map(|table| Work::Table(Box::new(table))))
@@ -119,6 +134,16 @@ impl Flow {
         };
         let retained = fields.optional("retained", flag).unwrap_or(is_mqtt);
         let backlog = fields.optional("backlog", backlog).unwrap_or_default();
+        let archive = fields.optional("archive", archive::read);
+        let is_no_table = matches!(read, Some((_, Work::Bridge(_) | Work::Archive)));
+        if backlog.full == Full::Archive && (is_no_table || !has("/archive")) {
+            let what = "only a flow into a table that has an `archive` can wait there";
+            fields.note(&["backlog", "full"], problem(what, "add that key, or write \"refuse\""));
+        }
+        if let Some((_, Work::Table(table))) = read.as_ref().filter(|_| archive.is_some() || !has("/archive"))
+        {
+            fields.note(&["to", "keep"], table.check_keep(archive.as_ref()));
+        }
         let paused = fields.optional("paused", flag).unwrap_or_default();
         let ending = fields.optional("ending", flag).unwrap_or_default();
         let worker = fields.optional("worker", text).map(str::to_owned);
@@ -128,6 +153,7 @@ impl Flow {
             topics,
             retained,
             work,
+            archive,
             backlog,
             paused,
             ending,
@@ -139,7 +165,7 @@ impl Flow {
     pub fn bridge(&self) -> Option<&Bridge> {
         match &self.work {
             Work::Bridge(bridge) => Some(bridge),
-            Work::Table(_) => None,
+            Work::Table(_) | Work::Archive => None,
         }
     }
 
@@ -147,7 +173,7 @@ impl Flow {
     pub fn into_table(self) -> Option<TableFlow> {
         match self.work {
             Work::Table(table) => Some(*table),
-            Work::Bridge(_) => None,
+            Work::Bridge(_) | Work::Archive => None,
         }
     }
 }
@@ -182,8 +208,9 @@ fn backlog(value: &Value) -> Read<Backlog> {
     };
     let mut fields = Fields::of(value, r#"{ messages = 1_000_000, full = "refuse" }"#);
     let messages = fields.optional("messages", count);
-    let full =
-        fields.optional("full", word(&[("refuse", Full::Refuse), ("drop", Full::Drop)])).unwrap_or_default();
+    let full = fields
+        .optional("full", word(&[("refuse", Full::Refuse), ("drop", Full::Drop), ("archive", Full::Archive)]))
+        .unwrap_or_default();
     if full == Full::Drop && !fields.has("messages") {
         fields.note(&["full"], problem("dropping needs a bound", "add `messages`"));
     }

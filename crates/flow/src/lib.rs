@@ -8,6 +8,8 @@
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::indexing_slicing))]
 
 #[cfg(feature = "worker")]
+pub mod archive;
+#[cfg(feature = "worker")]
 pub mod bridge;
 pub mod database;
 pub mod definition;

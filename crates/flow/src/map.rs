@@ -58,6 +58,14 @@ impl Mapping {
         self.columns.iter().map(|column| (column.name.as_str(), column.kind))
     }
 
+    /// The column that holds the time at which the flow received a message.
+    pub fn received_column(&self) -> Option<&str> {
+        self.columns
+            .iter()
+            .find(|column| column.source == source::Source::Received)
+            .map(|column| column.name.as_str())
+    }
+
     /// Checks the kinds that a table has, before any message.
     ///
     /// # Errors

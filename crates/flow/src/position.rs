@@ -30,6 +30,14 @@ impl Position {
     /// Before every message.
     pub const START: Position = Position { index: 0, offset: 0 };
 
+    /// The first position that a later message can have.
+    pub fn successor(self) -> Position {
+        match self.offset.checked_add(1) {
+            Some(offset) => Position { offset, ..self },
+            None => Position { index: self.index.saturating_add(1), offset: 0 },
+        }
+    }
+
     /// Behind every message of an entry.
     pub fn end_of(index: u64) -> Position {
         Position { index, offset: u32::MAX }

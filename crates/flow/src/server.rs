@@ -3,6 +3,10 @@
 //! Owns: reading its connection strings, and the choice between the clients. Does not: speak to a database.
 //! Invariants: an error names where a connection string is, never what it says.
 
+use std::ops::Range;
+
+use jiff::Timestamp;
+
 use crate::database::{Connector, Database, DeadLetter, Inspection, Progress, StoredLetter, Table, Trouble};
 use crate::definition::{Engine, Secret, Target};
 use crate::position::{History, Position};
@@ -139,6 +143,10 @@ impl Database for Connection {
 
     async fn delete_dead(&mut self, ids: &[i64]) -> Result<u64, Trouble> {
         either!(self, client => client.delete_dead(ids).await)
+    }
+
+    async fn delete_rows(&mut self, column: &str, span: Range<Timestamp>) -> Result<u64, Trouble> {
+        either!(self, client => client.delete_rows(column, span).await)
     }
 
     async fn commit(&mut self) -> Result<(), Trouble> {

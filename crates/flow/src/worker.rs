@@ -83,8 +83,9 @@ pub async fn run(Process { settings, copies }: &Process, flow: &str) -> Result<I
                 }
                 let outcome = match &assignment.flow.work {
                     Work::Table(table) => {
-                        Box::pin(turn::work(connection, (&assignment, table), &mut news)).await
+                        Box::pin(turn::work(connection, (&assignment, Some(table)), &mut news)).await
                     }
+                    Work::Archive => Box::pin(turn::work(connection, (&assignment, None), &mut news)).await,
                     Work::Bridge(bridge) => {
                         Box::pin(bridge::work(connection, (&assignment, bridge), &mut news, &mut memory))
                             .await

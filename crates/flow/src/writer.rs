@@ -121,6 +121,18 @@ impl<C: Connector> Writer<C> {
         Writer { connector, table, mapping, session, open: None, confirmed, dead_in_a_row: 0 }
     }
 
+    /// The same writer for a replay, which has a position of its own under this name.
+    #[must_use]
+    pub fn for_replay(mut self, name: &str) -> Writer<C> {
+        self.table.replay = Some(name.to_owned());
+        self
+    }
+
+    /// The position that is stored, while the writer is connected.
+    pub fn stored(&self) -> Option<Position> {
+        self.open.as_ref().map(|(_, progress)| progress.position)
+    }
+
     /// The highest position that the database has confirmed.
     pub fn confirmed(&self) -> Position {
         self.confirmed
@@ -151,7 +163,7 @@ impl<C: Connector> Writer<C> {
         };
         let (mut settled, mut moves) = (batch.len(), 0);
         let written = loop {
-            let fresh = fresh(batch.iter().take(settled), progress.position);
+            let fresh = Message::fresh(batch.iter().take(settled), progress.position);
             let repeated = settled - fresh.len();
             if fresh.is_empty() {
                 break Written { settled, repeated, ..Written::default() };
@@ -257,17 +269,6 @@ impl<C: Connector> Writer<C> {
         }
         Ok(Prepared::Ready { to, fates })
     }
-}
-
-/// The messages that are not written yet, each with its place in the batch. A batch may hold a redelivery behind its original.
-fn fresh<'a>(batch: impl Iterator<Item = &'a Message>, mut last: Position) -> Vec<(usize, &'a Message)> {
-    let is_fresh = |(_, message): &(usize, &Message)| {
-        let Some(position) = message.position else { return true };
-        let is_new = position > last;
-        last = last.max(position);
-        is_new
-    };
-    batch.enumerate().filter(is_fresh).collect()
 }
 
 fn tally(messages: &[&Message], fates: &[Fate]) -> Written {

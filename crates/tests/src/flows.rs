@@ -7,6 +7,7 @@
 mod folder;
 mod postgres;
 pub mod process;
+mod store;
 mod tdsim;
 
 use std::path::PathBuf;
@@ -16,6 +17,7 @@ use quorate_api::flows::{FlowState, FlowStatus};
 
 pub use folder::Folder;
 pub use postgres::Postgres;
+pub use store::{ObjectStore, StoreKind};
 pub use tdsim::Tdsim;
 
 use crate::access::Administer;

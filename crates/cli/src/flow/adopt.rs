@@ -6,7 +6,7 @@
 use anyhow::anyhow;
 use clap::Args;
 use quorate_api::Kicked;
-use quorate_api::flows::{Ancestor, FlowStatus};
+use quorate_api::flows::FlowStatus;
 use quorate_flow::database::{Database, Progress};
 use quorate_flow::position::{History, Position};
 use quorate_flow::writer::{self, Cut, Session};
@@ -38,15 +38,12 @@ pub struct AdoptArgs {
 pub async fn run(args: AdoptArgs) -> Outcome {
     let AdoptArgs { name, confirm, admin } = &args;
     let flow = cluster::definition(&admin.admin, name).await?.into_table().ok_or_else(|| {
-        Failure::usage(format!("flow {name} is a bridge, which has no table to adopt"))
-            .hint("a restored cluster continues its bridges by itself")
+        Failure::usage(format!("flow {name} has no table to adopt"))
+            .hint("a restored cluster continues its bridges and archives by itself")
     })?;
     let status = cluster::status(&admin.admin, name).await?;
     let history = cluster::history(&status.history)?;
-    let cut = |Ancestor { history, index }: &Ancestor| {
-        Ok(Cut { history: cluster::history(history)?, index: *index })
-    };
-    let ancestors = status.ancestors.iter().map(cut).collect::<Outcome<Vec<Cut>>>()?;
+    let ancestors = cluster::ancestors(&status)?;
     let stored = database::connect(&flow).await?.progress().await.map_err(database::failure)?;
 
     let present = stored.iter().find(|row| row.history == history);

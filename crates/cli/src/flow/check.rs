@@ -9,7 +9,9 @@ use anyhow::anyhow;
 use clap::Args;
 use quorate_api::flows::FlowStatus;
 use quorate_api::limits::ONCE_IDENTIFIERS_MAX;
+use quorate_flow::archive::{Shelf, Store};
 use quorate_flow::database::{Connector, Database, Progress, Trouble};
+use quorate_flow::definition::archive::Archive;
 use quorate_flow::definition::{Bridge, Engine, Flow, Once, TableFlow, Work};
 use quorate_flow::server::Server;
 use serde::Serialize;
@@ -21,7 +23,7 @@ use crate::access::store::{counted, some_of};
 use crate::exit::{Failure, Outcome};
 use crate::operator::AdminArgs;
 use crate::output::{self, Output};
-use crate::table::{printable, thousands};
+use crate::table::{list, printable, thousands};
 use crate::terminal::Tone;
 
 /// Flags of `quorate flow check`.
@@ -92,10 +94,18 @@ pub async fn run(args: CheckArgs) -> Outcome {
     others.extend(flows.iter().map(|(flow, _)| flow.clone()));
     let mut reports = Vec::new();
     for (flow, status) in &flows {
-        let report = match &flow.work {
+        let mut report = match &flow.work {
             Work::Table(table) => examine(table, status.as_ref()).await,
             Work::Bridge(bridge) => examine_bridge(flow, bridge, status.as_ref(), &others).await,
+            Work::Archive => {
+                let target: String = flow.archive.iter().map(|archive| archive.url.as_str()).collect();
+                let (name, heading) = (flow.name.clone(), format!("archive in {target}"));
+                Report { name, kind: "archive", target, heading, steps: Vec::new(), database: None }
+            }
         };
+        if let Some(archive) = &flow.archive {
+            report.steps.push(examine_archive(&flow.name, archive).await);
+        }
         if *output == Output::Text {
             output::print(&render(&report))?;
         }
@@ -188,6 +198,18 @@ async fn examine_bridge(
     Report { name: flow.name.clone(), kind, target, heading, steps, database: None }
 }
 
+async fn examine_archive(flow: &str, archive: &Archive) -> Step {
+    match async { Shelf::histories(&Store::open(archive)?, flow).await }.await {
+        Ok(histories) if histories.is_empty() => {
+            Step::ok("archive", "it can be listed, and has nothing of this flow yet")
+        }
+        Ok(histories) => {
+            Step::ok("archive", format!("it can be listed, and has history {}", list(&histories)))
+        }
+        Err(fault) => Step::error("archive", fault),
+    }
+}
+
 fn once_rate(once: &Once) -> Step {
     let rate = counted(ONCE_IDENTIFIERS_MAX / u64::from(once.lifetime_s.max(1)), "message");
     let store = thousands(ONCE_IDENTIFIERS_MAX);
@@ -263,6 +285,12 @@ fn disagreement(stored: &[Progress], status: &FlowStatus) -> Option<Step> {
             )
             .hint("give the flow a new name"),
         ),
+        Some(row) if row.position < acknowledged && status.archive.is_some() => Some(Step::warning(
+            "history",
+            format!(
+                "this database lacks the messages up to {acknowledged}; the worker writes them from the archive"
+            ),
+        )),
         Some(row) if row.position < acknowledged => Some(
             Step::error(
                 "history",

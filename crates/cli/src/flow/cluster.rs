@@ -3,9 +3,10 @@
 //! Owns: the routes, and reading a stored definition and the positions in a status. Does not: lay anything out.
 
 use anyhow::{Context, anyhow};
-use quorate_api::flows::FlowStatus;
+use quorate_api::flows::{Ancestor, FlowStatus};
 use quorate_flow::definition::Flow;
 use quorate_flow::position::{History, Position};
+use quorate_flow::writer::Cut;
 
 use crate::access::store;
 use crate::exit::{Failure, Outcome};
@@ -48,4 +49,10 @@ pub fn history(text: &str) -> Outcome<History> {
 pub fn acknowledged(status: &FlowStatus) -> Option<(History, Position)> {
     let position = status.backlog.as_ref().and_then(|backlog| backlog.position.parse().ok());
     Some((status.history.parse().ok()?, position.unwrap_or(Position::START)))
+}
+
+/// The histories from which the cluster was restored, the parent first.
+pub fn ancestors(status: &FlowStatus) -> Outcome<Vec<Cut>> {
+    let cut = |ancestor: &Ancestor| Ok(Cut { history: history(&ancestor.history)?, index: ancestor.index });
+    status.ancestors.iter().map(cut).collect()
 }

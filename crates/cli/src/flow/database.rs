@@ -84,7 +84,8 @@ pub async fn connect(flow: &TableFlow) -> Outcome<<Server as Connector>::Databas
     open(flow)?.connect(&flow.table()).await.map_err(failure)
 }
 
-fn open(flow: &TableFlow) -> Outcome<Server> {
+/// Reads the connection strings.
+pub fn open(flow: &TableFlow) -> Outcome<Server> {
     Server::open(&flow.target)
         .map_err(|trouble| Failure::usage(printable(trouble.to_string())).hint(SECRET_HINT))
 }

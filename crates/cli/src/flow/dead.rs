@@ -323,6 +323,7 @@ mod tests {
             retain: false,
             properties: Vec::new(),
             payload: bytes::Bytes::from_static(b"\xef\xbb\xbfK\xf6ln\x1b"),
+            more: None,
             received: Timestamp::UNIX_EPOCH,
         };
         let letter = DeadLetter { history: History(1), message, reason: "too\nlong".into() };

@@ -6,6 +6,7 @@
 //! See: docs/operations/flows.md.
 
 mod adopt;
+mod archive;
 mod check;
 mod cluster;
 mod database;
@@ -16,9 +17,11 @@ mod letters;
 mod list;
 mod pause;
 mod remove;
+mod replay;
 mod run;
 mod status;
 mod tables;
+mod upkeep;
 
 use anyhow::Context;
 use clap::{Args, Subcommand};
@@ -53,6 +56,12 @@ enum Action {
     Adopt(adopt::AdoptArgs),
     /// List, retry and drop the messages that a flow could not write or carry
     Dead(dead::DeadArgs),
+    /// Bring archived messages back, into a table or into topics
+    Replay(Box<replay::ReplayArgs>),
+    /// Read a flow's archive back, and name what is damaged or missing
+    Verify(upkeep::VerifyArgs),
+    /// Remove a flow's old rows, and the old objects of its archive
+    Prune(upkeep::PruneArgs),
     /// Remove a flow after it has written its backlog
     Remove(remove::RemoveArgs),
     /// Print flows for the bridges of a Mosquitto configuration
@@ -89,6 +98,9 @@ async fn act(action: Action) -> Outcome {
         Action::Resume(args) => pause::resume(args).await,
         Action::Adopt(args) => adopt::run(args).await,
         Action::Dead(args) => dead::run(args).await,
+        Action::Replay(args) => replay::run(*args).await,
+        Action::Verify(args) => upkeep::verify(args).await,
+        Action::Prune(args) => upkeep::prune(args).await,
         Action::Remove(args) => remove::run(args).await,
         Action::Import(args) => import::run(&args),
         Action::Run(args) => run::run(*args).await,

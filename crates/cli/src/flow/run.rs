@@ -29,8 +29,16 @@ use crate::table::printable;
 use crate::tls_flags::TlsFlags;
 
 /// Log targets that stay off, with all that begin like them.
-const SILENT_LIBRARIES: [&str; 5] =
-    ["hyper", "tiberius", "tokio_postgres", "tokio_tungstenite", "tungstenite"];
+const SILENT_LIBRARIES: [&str; 8] = [
+    "h2",
+    "hyper",
+    "object_store",
+    "reqwest",
+    "tiberius",
+    "tokio_postgres",
+    "tokio_tungstenite",
+    "tungstenite",
+];
 
 /// Flags of `quorate flow run`.
 #[derive(Args, Debug)]
@@ -185,7 +193,7 @@ fn lines_of_input() -> watch::Receiver<String> {
 }
 
 /// The worker would try a malformed address for ever.
-fn broker(text: &str) -> Result<String, &'static str> {
+pub fn broker(text: &str) -> Result<String, &'static str> {
     match text.trim().rsplit_once(':') {
         Some((host, port))
             if !host.is_empty() && !host.contains(['/', '@']) && port.parse::<u16>().is_ok() =>

@@ -4,7 +4,7 @@
 //! Limits: FLOW_STATUS_WAIT_MAX.
 
 use clap::Args;
-use quorate_api::flows::{FlowBacklog, FlowCounts, FlowStatus, Gap};
+use quorate_api::flows::{FlowBacklog, FlowCounts, FlowKind, FlowStatus, Gap};
 use serde::Serialize;
 
 use super::cluster;
@@ -79,7 +79,7 @@ fn render(report: &Report) -> String {
     let text = |lines: Vec<Line>| -> String {
         lines.into_iter().map(|(name, value)| format!("{name:<14}{}\n", printable(value))).collect()
     };
-    if report.status.kind.is_bridge() {
+    if report.status.kind.is_bridge() || report.status.kind == FlowKind::Archive {
         return text(of_cluster(&report.status));
     }
     format!("{}\n{}", text(of_cluster(&report.status)), text(of_database(report)))
@@ -98,10 +98,14 @@ fn of_cluster(status: &FlowStatus) -> Vec<Line> {
                 .map(|(way, topics)| (way, list(topics))),
         );
         "message"
+    } else if status.kind == FlowKind::Archive {
+        lines.push(("topics", list(&status.topics)));
+        "message"
     } else {
         lines.extend([("topics", list(&status.topics)), ("table", target)]);
         "row"
     };
+    lines.extend(status.archive.clone().map(|url| ("archive", url)));
     let worker = |node| format!("connected to {node}, {}/s", counted(status.messages_per_second, unit));
     lines.push(("worker", status.node.as_ref().map_or_else(|| "none".to_owned(), worker)));
     match &status.backlog {
@@ -143,19 +147,33 @@ fn of_backlog(backlog: &FlowBacklog) -> Vec<Line> {
 }
 
 fn of_counts(status: &FlowStatus) -> Vec<Line> {
-    let FlowCounts { rows, sent, received, looped, dead, left_out, repeated, qos0_written, qos0_dropped } =
-        status.counts;
+    let FlowCounts {
+        rows,
+        archived,
+        sent,
+        received,
+        looped,
+        dead,
+        left_out,
+        repeated,
+        qos0_written,
+        qos0_dropped,
+    } = status.counts;
     let (rows, dead) = (counted(rows, "row"), counted(dead, "dead letter"));
     let [sent, received, looped, left_out, repeated] =
         [sent, received, looped, left_out, repeated].map(thousands);
     let skipped = format!("{left_out} left out, {repeated} repeated (since the nodes started)");
+    let mut lines =
+        Vec::from_iter(status.archive.as_ref().map(|_| ("archived", counted(archived, "message"))));
     if status.kind.is_bridge() {
         let carried =
             ("carried", format!("{sent} sent, {received} received, {dead}; {looped} looped, {skipped}"));
         let dropped = (qos0_dropped > 0).then(|| ("QoS 0", format!("{} dropped", thousands(qos0_dropped))));
-        return [carried].into_iter().chain(dropped).collect();
+        return lines.into_iter().chain([carried]).chain(dropped).collect();
     }
-    let mut lines = vec![("written", format!("{rows}, {dead}; {skipped}"))];
+    lines.extend(
+        (status.kind != FlowKind::Archive).then(|| ("written", format!("{rows}, {dead}; {skipped}"))),
+    );
     if qos0_written > 0 || qos0_dropped > 0 {
         lines.push((
             "QoS 0",

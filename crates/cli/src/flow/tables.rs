@@ -5,7 +5,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use quorate_flow::definition::{Flow, TableFlow};
+use quorate_flow::definition::{Flow, TableFlow, Work};
 use quorate_flow::server;
 use serde_json::json;
 
@@ -41,15 +41,18 @@ pub fn run(args: &TablesArgs) -> Outcome {
             .hint(format!("they define {}", some_of(&names))));
     }
     flows.retain(|flow| args.flows.is_empty() || args.flows.contains(&flow.name));
-    let bridges: Vec<String> =
-        flows.iter().filter(|flow| flow.bridge().is_some()).map(|flow| flow.name.clone()).collect();
+    let bridges: Vec<String> = flows
+        .iter()
+        .filter(|flow| !matches!(flow.work, Work::Table(_)))
+        .map(|flow| flow.name.clone())
+        .collect();
     let flows: Vec<TableFlow> = flows.into_iter().filter_map(Flow::into_table).collect();
     if flows.is_empty() {
-        return Err(Failure::usage(format!("a bridge has no tables: {}", some_of(&bridges)))
+        return Err(Failure::usage(format!("a bridge or an archive has no tables: {}", some_of(&bridges)))
             .hint("it needs nothing before `quorate apply FILE`"));
     }
     if !bridges.is_empty() {
-        eprintln!("left out, because a bridge has no tables: {}", some_of(&bridges));
+        eprintln!("left out, because a bridge or an archive has no tables: {}", some_of(&bridges));
     }
     let differ = |(a, b): (&TableFlow, &TableFlow)| a.target.primary != b.target.primary;
     if args.output == Output::Text && flows.iter().zip(flows.iter().skip(1)).any(differ) {

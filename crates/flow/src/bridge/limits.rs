@@ -69,3 +69,6 @@ pub const RENEWAL_WAIT_MAX: Duration = Duration::from_secs(10);
 /// The longest that a remote is left unread because the cluster has no room. After it the bridge connects again, so that the remote
 /// repeats its PUBRELs first.
 pub const MQTT_UNREAD_MAX: Duration = Duration::from_secs(10);
+
+/// Messages with which an object of a bridge's archive is written without waiting for more: half of the session's window.
+pub const OBJECT_MESSAGES: usize = 512;

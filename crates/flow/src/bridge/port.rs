@@ -6,16 +6,19 @@
 use std::cell::RefCell;
 
 use bytes::Bytes;
+use jiff::Timestamp;
 use quorate_api::flows::FlowState;
 use quorate_client::{ClientError, Connection};
-use quorate_codec::PacketId;
+use quorate_codec::{Packet, PacketId};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::outbox::{Outgoing, Ticket};
 use super::relay::{Arrival, Fate, Incoming, Relay, Terms};
+use super::unarchived::Unarchived;
 use super::uplink::Note;
 use crate::definition::Bridge;
+use crate::message::Message;
 use crate::worker::handshake::Assignment;
 use crate::worker::news::News;
 
@@ -25,6 +28,12 @@ pub struct Port<'a> {
     news: RefCell<&'a mut News>,
     /// How it goes with the remote, and why if it goes badly.
     remote: RefCell<(FlowState, String)>,
+    /// `None` if the bridge has no archive.
+    unarchived: RefCell<Option<Unarchived>>,
+    /// The archive's trouble, which counts before the remote's.
+    archive: RefCell<Option<(FlowState, String)>>,
+    /// Wakes the archiving.
+    arrived: Notify,
     /// Wakes the courier.
     changed: Notify,
     /// Wakes the exchange.
@@ -41,8 +50,18 @@ impl<'a> Port<'a> {
             packet_bytes_max: assignment.packet_bytes_max,
             hands_through: matches!(bridge, Bridge::Mqtt(_)),
         });
-        let (remote, changed, has_output) = Default::default();
-        Port { relay: RefCell::new(relay), news: RefCell::new(news), remote, changed, has_output }
+        let (remote, archive, arrived, changed, has_output) = Default::default();
+        let unarchived = RefCell::new(assignment.flow.archive.as_ref().map(|_| Unarchived::default()));
+        Port {
+            relay: RefCell::new(relay),
+            news: RefCell::new(news),
+            remote,
+            unarchived,
+            archive,
+            arrived,
+            changed,
+            has_output,
+        }
     }
 
     /// Waits until the answer of some other method may have changed. One future at a time may wait; dropping it loses nothing.
@@ -131,6 +150,39 @@ impl<'a> Port<'a> {
         }
     }
 
+    /// Waits until more messages may wait for the archive.
+    pub(super) async fn arrived(&self) {
+        self.arrived.notified().await;
+    }
+
+    /// How many messages wait for the archive, and the bytes of their payloads.
+    pub(super) fn unarchived(&self) -> (usize, usize) {
+        self.unarchived.borrow().as_ref().map(Unarchived::waiting).unwrap_or_default()
+    }
+
+    pub(super) fn take_unarchived(&self) -> Vec<Message> {
+        self.unarchived.borrow_mut().as_mut().map(Unarchived::take_batch).unwrap_or_default()
+    }
+
+    /// The archive has the `count` messages that were taken; `added` of them are new to it.
+    pub(super) fn archived(&self, count: usize, added: u64) {
+        let packets = self.unarchived.borrow_mut().as_mut().map(|waiting| waiting.archived(count));
+        self.change(|relay| {
+            relay.counts.archived += added;
+            for (publish, came_at) in packets.into_iter().flatten() {
+                relay
+                    .handle(Packet::Publish(publish), came_at)
+                    .expect("its topic and position were read when it came");
+            }
+        });
+        self.changed.notify_one();
+    }
+
+    pub(super) fn archive_stands(&self, trouble: Option<(FlowState, String)>) {
+        self.archive.replace(trouble);
+        self.has_output.notify_one();
+    }
+
     /// Receives, acknowledges, publishes and reports until the connection ends.
     pub(super) async fn exchange(&self, connection: &mut Connection) -> ClientError {
         loop {
@@ -150,6 +202,8 @@ impl<'a> Port<'a> {
     /// Counts what ends with the connection.
     pub(super) fn end(&self) {
         self.change(Relay::end);
+        self.relay.borrow_mut().counts.qos0_dropped +=
+            self.unarchived.borrow().as_ref().map_or(0, Unarchived::qos0_count);
         self.tell();
     }
 
@@ -163,7 +217,17 @@ impl<'a> Port<'a> {
     fn step(&self, connection: &mut Connection) -> Result<Option<Instant>, ClientError> {
         let (mut relay, now, mut has_changed) = (self.relay.borrow_mut(), Instant::now(), false);
         while let Some(packet) = connection.next_packet()? {
-            relay.handle(packet, now).map_err(|problem| ClientError::Protocol { problem })?;
+            let handled = match (packet, self.unarchived.borrow_mut().as_mut()) {
+                (Packet::Publish(publish), Some(unarchived)) => {
+                    self.arrived.notify_one();
+                    let pushed = unarchived.push(publish, (now, Timestamp::now()));
+                    pushed
+                        .map(|has_room| relay.counts.qos0_dropped += u64::from(!has_room))
+                        .map_err(str::to_owned)
+                }
+                (packet, _) => relay.handle(packet, now),
+            };
+            handled.map_err(|problem| ClientError::Protocol { problem })?;
             has_changed = true;
         }
         while !connection.is_congested()
@@ -188,7 +252,7 @@ impl<'a> Port<'a> {
     fn tell(&self) {
         let (mut relay, mut news) = (self.relay.borrow_mut(), self.news.borrow_mut());
         news.count(std::mem::take(&mut relay.counts));
-        match (&*self.remote.borrow(), relay.refusal()) {
+        match (self.archive.borrow().as_ref().unwrap_or(&self.remote.borrow()), relay.refusal()) {
             ((FlowState::Running, _), Some(refusal)) => news.trouble(FlowState::Retrying, refusal),
             ((FlowState::Running, _), None) => news.running(),
             ((FlowState::Waiting, _), _) => {}

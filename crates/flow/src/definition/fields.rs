@@ -83,6 +83,11 @@ impl<'a> Fields<'a> {
         self.problems.extend(path.iter().rev().fold(problems, |problems, key| under(key, problems)));
     }
 
+    /// Ends the reading early, when a problem leaves open which keys the table may have.
+    pub fn into_problems(self) -> Vec<Problem> {
+        self.problems
+    }
+
     /// Ends the reading. `value` may be `None` only if a problem was noted.
     pub fn finish<T>(mut self, value: Option<T>) -> Read<T> {
         for key in self.table.into_iter().flat_map(Map::keys) {

@@ -94,3 +94,6 @@ pub const HUB_KEEP_ALIVE_S_MAX: u16 = 1177;
 
 /// Shortest life of a token for IoT Hub. The bound is ours: a connection must carry something in half of it.
 pub const HUB_TOKEN_S_MIN: u32 = 5;
+
+/// How long messages gather for one object of an archive, unless its definition says otherwise. A store charges for each request.
+pub const ARCHIVE_EVERY_S: u32 = 1;

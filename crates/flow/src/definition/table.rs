@@ -8,6 +8,7 @@ use quorate_codec::TopicFilter;
 use serde_json::Value;
 
 use crate::database::Table;
+use crate::definition::archive::Archive;
 use crate::definition::fields::{Fields, Problem, Read, caused, list, problem, suggest, text};
 use crate::definition::limits::{FLOW_CONDITIONS_MAX, FLOW_KEY_COLUMNS_MAX};
 use crate::definition::target::{self, Engine, Target};
@@ -36,10 +37,26 @@ impl TableFlow {
     pub fn table(&self) -> Table {
         Table {
             flow: self.name.clone(),
+            replay: None,
             schema: self.target.schema.clone(),
             name: self.target.table.clone(),
             columns: self.mapping.columns().map(|(name, kind)| (name.to_owned(), kind)).collect(),
             key: self.key.clone(),
+        }
+    }
+
+    /// Rows are deleted by their time, and only while the archive has their messages.
+    pub(super) fn check_keep(&self, archive: Option<&Archive>) -> Vec<Problem> {
+        let Some(keep_s) = self.target.keep_s else { return Vec::new() };
+        match archive {
+            None => problem("rows are deleted only if they are archived", "add `archive`"),
+            Some(archive) if archive.keep_s.is_some_and(|archive_s| archive_s < keep_s) => {
+                problem("it is longer than the archive's `keep`", "shorten this one, or lengthen that")
+            }
+            Some(_) if self.mapping.received_column().is_none() => {
+                problem("no column tells the age of a row", "add one, such as `at = \"received\"`")
+            }
+            Some(_) => Vec::new(),
         }
     }
 }

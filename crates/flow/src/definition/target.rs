@@ -6,7 +6,7 @@
 use serde_json::Value;
 
 use crate::database::{DEAD_TABLE, POSITION_TABLE};
-use crate::definition::fields::{Fields, Read, both, identifier, problem, text};
+use crate::definition::fields::{Fields, Read, both, identifier, problem, seconds, text};
 use crate::secret::Secret;
 
 /// An example of the key's value.
@@ -25,6 +25,8 @@ pub struct Target {
     pub schema: Option<String>,
     /// The table's name.
     pub table: String,
+    /// The age from which `prune` deletes rows.
+    pub keep_s: Option<u32>,
 }
 
 /// A kind of database.
@@ -53,6 +55,7 @@ pub fn read(value: &Value) -> Read<Target> {
     }
     let replica = fields.optional("replica", secret);
     let table = fields.required("table", "\"readings\"", table);
+    let keep_s = fields.optional("keep", seconds("36500d"));
     let target = postgres.or(mssql).zip(table);
     fields.finish(target.map(|((engine, primary), (schema, table))| Target {
         engine,
@@ -60,6 +63,7 @@ pub fn read(value: &Value) -> Read<Target> {
         replica,
         schema,
         table,
+        keep_s,
     }))
 }
 

@@ -45,6 +45,7 @@ fn documented_example_means_what_it_says() {
     let columns =
         [("at", Kind::Time), ("celsius", Kind::Float), ("line", Kind::Text), ("measured", Kind::Time)];
     let table = Table {
+        replay: None,
         flow: "readings".into(),
         schema: Some("plant".into()),
         name: "readings".into(),
@@ -67,7 +68,7 @@ fn keys_beyond_the_example_are_read() {
     let keys = "to = { mssql = 'file:/run/secrets/db', replica = 'env:_R2', table = 'My Table' }
                 retained = true\npaused = true\nbacklog = { messages = 5, full = 'drop' }";
     let flow = Flow::read("a-1_b.c", &document(keys)).unwrap();
-    let Target { engine, primary, replica, schema, table } = flow.clone().into_table().unwrap().target;
+    let Target { engine, primary, replica, schema, table, .. } = flow.clone().into_table().unwrap().target;
     assert_eq!((engine, schema, table.as_str()), (Engine::SqlServer, None, "My Table"));
     assert_eq!([primary.to_string(), replica.unwrap().to_string()], ["file:/run/secrets/db", "env:_R2"]);
     assert!(flow.retained && flow.paused && flow.backlog.full == Full::Drop);
@@ -81,7 +82,7 @@ fn wrong_keys_say_where_and_what_to_do() {
         (
             "filter = 1",
             "filter",
-            "the keys are from, where, require, to, columns, key, retained, backlog, paused",
+            "the keys are from, where, require, to, columns, key, retained, backlog, archive, paused",
         ),
         ("paused = 'yes'", "paused", "expected true or false, found a string"),
         ("from = 'a/#'", "from", "write { topics = "),
@@ -100,7 +101,10 @@ fn wrong_keys_say_where_and_what_to_do() {
             "cannot be null",
         ),
         ("backlog.messages = 0", "backlog.messages", "at least 1"),
-        ("backlog.full = 'archive'", "backlog.full", "the values are refuse, drop"),
+        ("backlog.full = 'wait'", "backlog.full", "the values are refuse, drop, archive"),
+        ("backlog.full = 'archive'", "backlog.full", "that has an `archive`"),
+        ("to = 's3://plant'", "to", "for an archive alone"),
+        ("to = { postgres = 'env:A', table = 't', keep = '30d' }", "to.keep", "add `archive`"),
         ("backlog.full = 'drop'", "backlog.full", "add `messages`"),
         ("to = { table = 't' }", "to", "the database is missing"),
         ("to = { mssql = 'env:A' }", "to", "`table` is missing"),

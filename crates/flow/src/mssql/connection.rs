@@ -8,6 +8,9 @@
 //! a conversion that fails, certain errors of a bulk insert. The connection then begins again and repeats its journal. The
 //! position is compared again with it, so a writer that came between is noticed.
 
+use std::ops::Range;
+
+use jiff::Timestamp;
 use tiberius::ColumnData;
 
 use super::catalog;
@@ -82,7 +85,7 @@ impl Connection {
     }
 
     async fn update_position(&mut self, from: Position, to: &Progress) -> Result<bool, Trouble> {
-        let mut cells = shared::progress_cells(&self.table.flow, to)?;
+        let mut cells = shared::progress_cells(self.table.owner(), to)?;
         cells.extend([shared::number(from.index)?, shared::number(from.offset.into())?]);
         Ok(self.link.number::<u64>(&self.names.advance(), cells).await? == 1)
     }
@@ -153,11 +156,11 @@ impl Database for Connection {
     }
 
     async fn progress(&mut self) -> Result<Vec<Progress>, Trouble> {
-        shared::progress(&mut self.link, &self.names, &self.table.flow).await
+        shared::progress(&mut self.link, &self.names, self.table.owner()).await
     }
 
     async fn add_progress(&mut self, progress: &Progress) -> Result<(), Trouble> {
-        let cells = shared::progress_cells(&self.table.flow, progress)?;
+        let cells = shared::progress_cells(self.table.owner(), progress)?;
         self.link.request(Task::Other, &self.names.add_progress(), cells).await.map(drop)
     }
 
@@ -206,6 +209,12 @@ impl Database for Connection {
         let count = self.delete_letters(ids).await?;
         self.journal.push(Step::Delete { ids: ids.to_vec(), count });
         Ok(count)
+    }
+
+    async fn delete_rows(&mut self, column: &str, span: Range<Timestamp>) -> Result<u64, Trouble> {
+        // Every type of time reads this form, whatever the language of the login.
+        let cells = [span.start, span.end].map(|at| text(at.strftime("%Y-%m-%dT%H:%M:%S").to_string()));
+        self.link.number(&self.names.delete_rows(column), cells.into()).await
     }
 
     async fn commit(&mut self) -> Result<(), Trouble> {

@@ -87,6 +87,7 @@ fn letter(mut record: Record) -> Option<StoredLetter> {
         retain: record.flag()?,
         properties: properties(&record.text()?)?,
         payload: record.bytes()?.into(),
+        more: None,
         received: time::instant(&record.cell()?)?,
     };
     Some(StoredLetter { id, at, letter: DeadLetter { history, message, reason: record.text()? } })

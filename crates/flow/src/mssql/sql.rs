@@ -130,6 +130,11 @@ impl Names {
         format!("SELECT COUNT_BIG(*) FROM {} WHERE flow = @P1", self.dead)
     }
 
+    /// Parameters: the first time, and the one behind the last.
+    pub fn delete_rows(&self, column: &str) -> String {
+        format!("DELETE FROM {} WHERE {1} >= @P1 AND {1} < @P2; SELECT @@ROWCOUNT", self.rows, quote(column))
+    }
+
     /// Parameters: flow, then `count` ids.
     pub fn delete_dead(&self, count: usize) -> String {
         let ids = list((0..count).map(|id| format!("@P{}", id + 2)));

@@ -5,6 +5,9 @@
 //! So a transaction that lacks a part is never committed. Limits: `CALL_TIME_MAX`.
 
 use std::fmt;
+use std::ops::Range;
+
+use jiff::Timestamp;
 
 use super::backend::Backend;
 use super::catalog;
@@ -41,7 +44,7 @@ impl Connection {
         Ok(Connection {
             calls,
             kinds: layout.columns.iter().map(|column| column.format.kind()).collect(),
-            positions: Positions::new(&layout.schema, &table.flow),
+            positions: Positions::new(&layout.schema, table.owner()),
             dead: DeadLetters::new(&backend, &layout.schema, &table.flow),
             rows: Rows::new(table, layout),
             backend,
@@ -95,6 +98,10 @@ impl Database for Connection {
 
     async fn delete_dead(&mut self, ids: &[i64]) -> Result<u64, Trouble> {
         self.calls.run("delete dead letters", self.dead.delete(&mut self.backend, ids)).await
+    }
+
+    async fn delete_rows(&mut self, column: &str, span: Range<Timestamp>) -> Result<u64, Trouble> {
+        self.calls.run("delete rows", self.rows.delete(&mut self.backend, column, span)).await
     }
 
     async fn commit(&mut self) -> Result<(), Trouble> {

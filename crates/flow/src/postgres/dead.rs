@@ -177,6 +177,7 @@ fn stored(id: i64, row: &tokio_postgres::Row) -> Option<StoredLetter> {
         retain: row.try_get("retain").ok()?,
         properties: pairs.collect::<Option<_>>()?,
         payload: Bytes::copy_from_slice(row.try_get("payload").ok()?),
+        more: None,
         received: time("received")?,
     };
     let letter =

@@ -5,6 +5,9 @@
 //! still has the columns it was encoded for: binary COPY would store an integer's bits in a column that has become a float.
 //! Limits: `COPY_CHUNK_BYTES`.
 
+use std::ops::Range;
+
+use jiff::Timestamp;
 use std::pin::pin;
 
 use bytes::Bytes;
@@ -30,6 +33,8 @@ const UNDO: &str = "ROLLBACK TO quorate_rows; RELEASE quorate_rows";
 
 /// The flow's table.
 pub(super) struct Rows {
+    /// Quoted.
+    name: String,
     layout: Layout,
     uses_copy: bool,
     statement: String,
@@ -50,7 +55,20 @@ impl Rows {
         } else {
             insert(&name, &layout.columns) + &on_conflict(&layout.columns, &key)
         };
-        Rows { after: format!("{AFTER}; {}", layout.unchanged), layout, uses_copy, statement }
+        Rows { after: format!("{AFTER}; {}", layout.unchanged), name, layout, uses_copy, statement }
+    }
+
+    /// A column without a zone holds UTC, and ignores the zone of these times.
+    pub async fn delete(
+        &self,
+        backend: &mut Backend,
+        column: &str,
+        span: Range<Timestamp>,
+    ) -> Result<u64, Fault> {
+        let (table, column, Range { start, end }) = (&self.name, quoted(column), span);
+        backend
+            .count(&format!("DELETE FROM {table} WHERE {column} >= '{start}' AND {column} < '{end}'"))
+            .await
     }
 
     pub async fn write(&self, backend: &mut Backend, rows: &[Row]) -> Result<(), Fault> {

@@ -12,7 +12,7 @@ use quorate_codec::{PacketId, Publish, PublishQoS};
 
 use super::limits::{BATCH_MESSAGES_MAX, QOS0_BYTES_MAX, QOS0_MESSAGES_MAX};
 use crate::message::Message;
-use crate::property::POSITION;
+use crate::position::Position;
 
 /// What waits for the database, and what for the broker.
 #[derive(Default)]
@@ -20,7 +20,11 @@ pub struct Inbox {
     waiting: VecDeque<Message>,
     /// Of the messages with a position, waiting or in a batch.
     packet_ids: VecDeque<PacketId>,
+    /// Of the messages that an archive has, and a table may lack.
+    archived: VecDeque<(Position, PacketId)>,
     acknowledged: Vec<PacketId>,
+    /// Bytes of the payloads that wait.
+    payload_bytes: usize,
     /// Messages of QoS 0 that wait, and their bytes.
     qos0_waiting: (usize, usize),
     /// Those that wait or are in a batch.
@@ -43,11 +47,8 @@ impl Inbox {
         takes_qos0: bool,
         received: Timestamp,
     ) -> Result<Taken, &'static str> {
-        let Publish { qos, retain, topic, properties, payload, .. } = publish;
-        let topic = topic.ok_or("a message has no topic")?;
-        let properties = properties.map(|properties| properties.user_properties).unwrap_or_default();
-        let mut message =
-            Message { position: None, topic, qos: qos.level(), retain, properties, payload, received };
+        let qos = publish.qos;
+        let message = Message::of(publish, received)?;
         match qos {
             PublishQoS::AtMostOnce => {
                 let (messages, bytes) = self.qos0_waiting;
@@ -58,15 +59,10 @@ impl Inbox {
                 self.qos0_waiting = (messages + 1, bytes);
                 self.qos0_unsettled += 1;
             }
-            PublishQoS::AtLeastOnce(packet_id) => {
-                let first = message.properties.first().filter(|(name, _)| name.as_str() == POSITION);
-                let position = first.and_then(|(_, value)| value.as_str().parse().ok());
-                message.position = Some(position.ok_or("a message has no position")?);
-                message.properties.remove(0);
-                self.packet_ids.push_back(packet_id);
-            }
+            PublishQoS::AtLeastOnce(packet_id) => self.packet_ids.push_back(packet_id),
             PublishQoS::ExactlyOnce(_) => return Err("a message came with QoS 2"),
         }
+        self.payload_bytes += message.payload.len();
         self.waiting.push_back(message);
         Ok(Taken::Waits)
     }
@@ -82,6 +78,7 @@ impl Inbox {
             if message.position.is_none() {
                 self.qos0_waiting = (self.qos0_waiting.0 - 1, self.qos0_waiting.1 - size(&message));
             }
+            self.payload_bytes -= message.payload.len();
             batch.push(message);
         }
     }
@@ -93,6 +90,31 @@ impl Inbox {
                 Some(_) => self.acknowledged.extend(self.packet_ids.pop_front()),
                 None => self.qos0_unsettled -= 1,
             }
+        }
+    }
+
+    /// How many messages wait, and the bytes of their payloads.
+    pub fn waiting(&self) -> (usize, usize) {
+        (self.waiting.len(), self.payload_bytes)
+    }
+
+    /// A whole batch is archived. Its packet identifiers wait for [`Inbox::release`].
+    pub fn archive(&mut self, batch: Vec<Message>) {
+        for message in batch {
+            match message.position {
+                Some(position) => self.archived.extend(self.packet_ids.pop_front().map(|id| (position, id))),
+                None => self.qos0_unsettled -= 1,
+            }
+        }
+    }
+
+    /// Releases the archived messages up to a position, and then all others but the newest `held_max`.
+    pub fn release(&mut self, through: Position, held_max: usize) {
+        while let Some(&(position, packet_id)) = self.archived.front()
+            && (position <= through || self.archived.len() > held_max)
+        {
+            self.archived.pop_front();
+            self.acknowledged.push(packet_id);
         }
     }
 
@@ -124,7 +146,7 @@ mod tests {
     use quorate_codec::PublishProperties;
 
     use super::*;
-    use crate::position::Position;
+    use crate::property::POSITION;
 
     fn publish(id: u16, positions: &[u64], payload: usize) -> Publish {
         let qos = PacketId::new(id).map_or(PublishQoS::AtMostOnce, PublishQoS::AtLeastOnce);
@@ -169,6 +191,21 @@ mod tests {
         inbox.settle(&mut batch, 3);
         assert_eq!(inbox.take_acknowledged().iter().map(|id| id.get()).collect::<Vec<_>>(), [7, 8]);
         assert_eq!((batch.len(), inbox.qos0_unsettled()), (2, 1));
+    }
+
+    #[test]
+    fn archived_messages_wait_for_the_table_as_far_as_they_are_held() {
+        let (mut inbox, mut batch) = (Inbox::default(), Vec::new());
+        for id in [7, 0, 8, 9] {
+            take(&mut inbox, publish(id, &[id.into()], 1)).unwrap();
+        }
+        inbox.fill(&mut batch);
+        inbox.archive(batch);
+        for (index, held_max, expected) in [(7, usize::MAX, 7), (7, 1, 8), (9, 1, 9)] {
+            inbox.release(Position { index, offset: 0 }, held_max);
+            assert_eq!(inbox.take_acknowledged(), [PacketId::new(expected).unwrap()]);
+        }
+        assert_eq!((inbox.qos0_unsettled(), inbox.waiting()), (0, (0, 0)));
     }
 
     #[test]

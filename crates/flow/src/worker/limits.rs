@@ -8,6 +8,12 @@ pub const KEEP_ALIVE_S: u16 = 2;
 /// Messages of one transaction: a quarter of the session's window, so that the next ones arrive while it commits.
 pub const BATCH_MESSAGES_MAX: usize = 4096;
 
+/// Payloads with which an object of an archive is written without waiting for more: a quarter of the session's window.
+pub const OBJECT_PAYLOAD_BYTES: usize = 1 << 20;
+
+/// Objects that stay in memory for the table. A table that is further behind reads them from the store.
+pub const RECENT_OBJECTS_MAX: usize = 4;
+
 /// Messages of QoS 0 that wait for the database. No window holds them back, so further ones are dropped and counted.
 pub const QOS0_MESSAGES_MAX: usize = 16_384;
 

@@ -132,8 +132,9 @@ impl News {
 
     fn take(&mut self, now: Instant) -> WorkerReport {
         let elapsed = now.saturating_duration_since(self.told_at).max(REPORT_EVERY);
-        let FlowCounts { rows, sent, received, .. } = self.next.counts;
-        let messages_per_second = (u128::from(rows + sent + received) * 1000).div_ceil(elapsed.as_millis());
+        let FlowCounts { rows, sent, received, archived, .. } = self.next.counts;
+        let messages_per_second =
+            (u128::from(archived.max(rows + sent + received)) * 1000).div_ceil(elapsed.as_millis());
         let messages_per_second = u64::try_from(messages_per_second).unwrap_or(u64::MAX);
         let report = WorkerReport { messages_per_second, ..self.next.clone() };
         (self.next.counts, self.next.gap) = (FlowCounts::default(), None);

@@ -1,9 +1,11 @@
-//! One turn at a flow that writes a table: from CONNACK until the connection ends, or the worker gives the session up.
+//! One turn at a flow that writes a table or an archive: from CONNACK until the connection ends, or the worker gives the session up.
 //!
 //! Owns: the three things that happen at once: the exchange with the broker, the writing, and the look at dead letters and replica.
 //! Does not: connect, or decide what a transaction does; see `writer`.
 //! Invariants: PUBACK follows COMMIT; the broker is answered whatever the database does; the end of the connection ends the
 //! transaction, whose outcome the next turn reads from the stored position. Limits: see `limits`.
+
+mod archiving;
 
 use std::cell::{Cell, RefCell};
 use std::future::pending;
@@ -22,6 +24,7 @@ use super::limits::{
     GIVE_WAY, GIVE_WAY_UNFIT, INSPECT_DEAD_EVERY, INSPECT_EVERY, RETRY_AFTER, TROUBLE_TIME_MAX,
 };
 use super::news::News;
+use crate::archive::Store;
 use crate::database::Trouble;
 use crate::definition::TableFlow;
 use crate::position::Position;
@@ -31,7 +34,6 @@ use crate::writer::{Stop, Writer};
 /// What the parts of a turn share. They run in one task, and hold no borrow while they wait.
 struct Turn<'a> {
     assignment: &'a Assignment,
-    table: &'a TableFlow,
     inbox: RefCell<Inbox>,
     news: RefCell<&'a mut News>,
     /// A replica must have this position before its count of dead letters is believed.
@@ -47,14 +49,13 @@ struct Turn<'a> {
 /// Works the flow. Returns how long to leave the session to others, or how the connection ended.
 pub async fn work(
     mut connection: Connection,
-    (assignment, table): (&Assignment, &TableFlow),
+    (assignment, table): (&Assignment, Option<&TableFlow>),
     news: &mut News,
 ) -> Result<Duration, ClientError> {
     news.begin(Instant::now());
     let [arrived, has_output, reached] = Default::default();
     let turn = Turn {
         assignment,
-        table,
         inbox: RefCell::default(),
         news: RefCell::new(news),
         confirmed: Cell::new(assignment.acknowledged),
@@ -62,16 +63,15 @@ pub async fn work(
         has_output,
         reached,
     };
-    let outcome = match Server::open(&table.target) {
-        Ok(server) => tokio::select! {
-            error = turn.exchange(&mut connection) => Err(error),
-            () = turn.write(server.clone()) => Ok(GIVE_WAY),
-            () = turn.inspect(&server) => Ok(GIVE_WAY),
-        },
-        Err(trouble) => {
-            turn.tell(|news| news.trouble(FlowState::Stopped, &trouble.to_string()));
-            Ok(GIVE_WAY_UNFIT)
-        }
+    let outcome = tokio::select! {
+        error = turn.exchange(&mut connection) => Err(error),
+        carried = turn.carry(table) => Ok(carried.map_or_else(
+            |why| {
+                turn.tell(|news| news.trouble(FlowState::Stopped, &why));
+                GIVE_WAY_UNFIT
+            },
+            |()| GIVE_WAY,
+        )),
     };
     let unsettled = turn.inbox.borrow().qos0_unsettled();
     turn.tell(|news| news.qos0_dropped(unsettled));
@@ -125,14 +125,40 @@ impl Turn<'_> {
         if is_due { self.news.borrow_mut().report(connection) } else { Ok(()) }
     }
 
-    /// Writes batch after batch. Returns when another process should try.
-    async fn write(&self, server: Server) {
-        let Assignment { flow, session, acknowledged, .. } = self.assignment;
-        if flow.paused {
-            self.reached.notify_one();
-            return pending().await;
+    /// Returns when another process should try, or says what this one lacks to try at all.
+    async fn carry(&self, table: Option<&TableFlow>) -> Result<(), String> {
+        let flow = &self.assignment.flow;
+        let server =
+            table.map(|table| Server::open(&table.target)).transpose().map_err(|why| why.to_string())?;
+        let store = flow.archive.as_ref().map(Store::open).transpose().map_err(|why| why.to_string())?;
+        let target = server.zip(table);
+        let writing = async {
+            match (flow.archive.as_ref().zip(store), target.clone()) {
+                _ if flow.paused => {
+                    self.reached.notify_one();
+                    pending().await
+                }
+                (Some((archive, store)), target) => Box::pin(self.archive(archive, &store, target)).await,
+                (None, Some((server, table))) => self.write(server, table).await,
+                (None, None) => {}
+            }
+        };
+        let inspecting = async {
+            match &target {
+                Some((server, table)) => self.inspect(server, table).await,
+                None => pending().await,
+            }
+        };
+        tokio::select! {
+            () = writing => Ok(()),
+            () = inspecting => Ok(()),
         }
-        let mut writer = Writer::new(server, self.table, *session, *acknowledged);
+    }
+
+    /// Writes batch after batch. Returns when another process should try.
+    async fn write(&self, server: Server, table: &TableFlow) {
+        let Assignment { session, acknowledged, .. } = self.assignment;
+        let mut writer = Writer::new(server, table, *session, *acknowledged);
         let (mut batch, mut has_written, mut trouble_since) = (Vec::new(), false, None);
         loop {
             self.inbox.borrow_mut().fill(&mut batch);
@@ -206,8 +232,8 @@ impl Turn<'_> {
     }
 
     /// Counts dead letters and compares the replica, on connections of its own. It never returns.
-    async fn inspect(&self, server: &Server) {
-        let table = self.table.table();
+    async fn inspect(&self, server: &Server, table: &TableFlow) {
+        let table = table.table();
         let mut inspected_at = None;
         self.reached.notified().await;
         loop {

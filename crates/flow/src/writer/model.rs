@@ -140,6 +140,10 @@ impl Database for Connection {
         Ok(dead.extract_if(.., |stored| ids.contains(&stored.id)).count() as u64)
     }
 
+    async fn delete_rows(&mut self, _: &str, _: std::ops::Range<Timestamp>) -> Result<u64, Trouble> {
+        Err(Trouble::Lasting("the model has no times".to_owned()))
+    }
+
     async fn commit(&mut self) -> Result<(), Trouble> {
         self.model.statement()?.committed = self.transaction.take().unwrap();
         self.model.statement().map(drop)

@@ -41,6 +41,7 @@ fn message(place: u64, line: u8, number: impl std::fmt::Display) -> Message {
         retain: false,
         properties: Vec::new(),
         payload: format!("{{\"n\":{number}}}").into(),
+        more: None,
         received: jiff::Timestamp::UNIX_EPOCH,
     }
 }

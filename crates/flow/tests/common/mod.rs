@@ -75,6 +75,7 @@ fn message(place: u32, seq: i64, amount: i64) -> Message {
         retain: false,
         properties: Vec::new(),
         payload: json!({ "seq": seq, "amount": amount }).to_string().into(),
+        more: None,
         received: Timestamp::from_second(1_700_000_000).unwrap(),
     }
 }

@@ -109,7 +109,14 @@ pub async fn connect(string: &str, table: &Table) -> Result<Connection, Trouble>
 
 pub fn table(name: &str, columns: &[(&str, Kind)], key: &[usize]) -> Table {
     let columns = columns.iter().map(|(name, kind)| ((*name).to_owned(), *kind)).collect();
-    Table { flow: "plant".to_owned(), schema: None, name: name.to_owned(), columns, key: key.to_vec() }
+    Table {
+        flow: "plant".to_owned(),
+        replay: None,
+        schema: None,
+        name: name.to_owned(),
+        columns,
+        key: key.to_vec(),
+    }
 }
 
 pub fn readings() -> Table {
@@ -142,6 +149,7 @@ pub fn letter(payload: &[u8]) -> DeadLetter {
         retain: true,
         properties: Vec::new(),
         payload: payload.to_vec().into(),
+        more: None,
         received: Timestamp::new(1_700_000_000, 123_456_700).unwrap(),
     };
     DeadLetter { history: HISTORY, message, reason: "it's unfit".to_owned() }

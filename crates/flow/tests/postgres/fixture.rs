@@ -62,6 +62,7 @@ impl Fixture {
         let sql = Sql::connect(&cluster.local("flow", database)).await;
         let columns = columns.iter().map(|name| ((*name).to_owned(), Kind::Integer)).collect();
         let table = Table {
+            replay: None,
             flow: schema.to_owned(),
             schema: Some(schema.to_owned()),
             name: "t".to_owned(),

@@ -194,6 +194,7 @@ async fn dead_letters_hold_any_message_in_any_encoding() {
         retain: true,
         properties: vec![(parse("k"), parse("\"\\u0000€\u{1f600}\n")), (parse("k"), parse(""))],
         payload: (0..=255).collect::<Vec<u8>>().into(),
+        more: None,
         received: "2024-01-01T00:00:00.123456Z".parse().unwrap(),
     };
     let empty = Message {

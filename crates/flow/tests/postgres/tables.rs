@@ -15,7 +15,7 @@ async fn printed_sql_is_repeatable_and_takes_odd_names() {
     let columns = names.map(str::to_owned).into_iter().zip(kinds).collect();
     let (flow, schema, name) =
         ("it's \\'".to_owned(), "O\"d'd $$ \\".to_owned(), "My.\"Table\"; '".to_owned());
-    fixture.table = Table { flow, schema: Some(schema), name, columns, key: vec![0] };
+    fixture.table = Table { flow, replay: None, schema: Some(schema), name, columns, key: vec![0] };
     fixture.sql.run(&tables(&fixture.table).repeat(2)).await;
     let mut row = vec![Value::Null; 9];
     for (index, key) in [(0, vec![0]), (1, vec![])] {

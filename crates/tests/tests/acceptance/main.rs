@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::cast_possible_truncation)]
 
 mod addresses;
+mod archives;
 mod backup;
 mod barrier;
 mod bridges_amqp;

@@ -144,6 +144,22 @@ fn restore_and_adopt(plant: &mut Plant) {
     plant.wait_values("readings", &["1", "2", "3", "4", "5"]);
 }
 
+fn verify_replay_and_prune(plant: &mut Plant) {
+    let folder = plant.cluster.dir().join("archive");
+    std::fs::create_dir(&folder).unwrap();
+    plant.add("raw", &format!("archive = {{ url = \"{}\", keep = \"30d\" }}", folder.display()));
+    plant.publish("raw", &[1]);
+    plant.wait_values("raw", &["1"]);
+    plant.operator.expect("flow verify raw", "0 faults");
+    plant.sql("DELETE FROM raw");
+    plant.operator.run("flow replay raw");
+    plant.wait_values("raw", &["1"]);
+    let broker = format!("127.0.0.1:{}", plant.cluster.node(0).mqtt_port);
+    let replay = Command::parse("flow replay raw --into topics:again/ --yes").with("--broker", broker);
+    plant.operator.expect(replay, "replayed 1 message");
+    plant.operator.expect("flow prune raw", "removed 0 rows and 0 objects");
+}
+
 fn import_bridges(plant: &mut Plant) {
     for (file, name, host) in [("mosquitto.conf", "hq", "hq"), ("hq.conf", "back", "plant-1")] {
         let text = format!("connection {name}\naddress {host}\ntopic # both\n");
@@ -163,5 +179,6 @@ fn every_command_about_flows_has_its_effect() {
     inspect_pause_and_resume(&mut plant);
     drop_and_retry_dead_letters(&mut plant);
     run_a_worker_of_its_own(&mut plant, tls_port);
+    verify_replay_and_prune(&mut plant);
     restore_and_adopt(&mut plant);
 }

@@ -16,12 +16,13 @@ use quorate_tests::binary;
 
 use crate::operator::Running;
 use crate::{
-    Scenario, access, flow_tour, front_door, http_publish, machine, programs, recovery, runs_by_default,
-    setup, sources, systemd, tour,
+    Scenario, access, archive_tour, flow_tour, front_door, http_publish, machine, programs, recovery,
+    runs_by_default, setup, sources, systemd, tour,
 };
 
 const SCENARIOS: &[&Scenario] = &[
     &access::WALK,
+    &archive_tour::TOUR,
     &flow_tour::TOUR,
     &front_door::HAPROXY_CHECK,
     &front_door::NGINX_CHECK,

@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
 mod access;
+mod archive_tour;
 mod clients;
 mod command;
 mod container;

@@ -36,13 +36,15 @@ const WITHOUT_ADMIN: [&str; 19] = [
 ];
 
 /// Commands that ask for confirmation.
-const ASKING: [&str; 10] = [
+const ASKING: [&str; 12] = [
     "cluster limits",
     "cluster remove",
     "cluster replace",
     "flow adopt",
     "flow dead drop",
+    "flow prune",
     "flow remove",
+    "flow replay",
     "retained delete",
     "role remove",
     "sessions purge",

@@ -7,6 +7,7 @@ use quorate_api::flows::FlowState;
 use quorate_codec::{Publish, QoS};
 use quorate_tests::access::Administer;
 use quorate_tests::device::{Device, message, property};
+use quorate_tests::flows::process;
 use quorate_tests::mosquitto::Mosquitto;
 use quorate_tests::{Cluster, DEADLINE, wait_for};
 
@@ -152,6 +153,28 @@ fn qos_2_comes_in_once_from_a_mosquitto_that_restarts_with_a_backlog() {
         let arrived = payloads(&pair.here, "down/n");
         assert!(arrived == numbers, "MQTT {version}: {} of {MESSAGES} have arrived", arrived.len());
     }
+}
+
+#[test]
+fn remote_gets_a_message_only_when_the_archive_has_it() {
+    let Some(pair) = Pair::start("bridge-archive", "") else { return };
+    let folder = pair.cluster.dir().join("archive");
+    let keys = format!("remote = {{ mqtt = \"{}\" }}\ntopics = {UP_AND_DOWN}", pair.remote.url());
+    pair.cluster.apply_flow("hq", &format!("{keys}\narchive = \"{}\"", folder.display())).unwrap();
+    let numbers: Vec<String> = (0..1500).map(|number| number.to_string()).collect();
+    numbers.iter().for_each(|number| pair.here.publish(message("up/n", number.clone()), QoS::ExactlyOnce));
+    pair.here.wait_published().unwrap();
+    pair.cluster.wait_flow("hq", "to miss its folder", |status| status.state == FlowState::Stopped).unwrap();
+    assert_eq!(pair.there.count(), 0);
+    std::fs::create_dir(folder).unwrap();
+    pair.there.wait_received(1).unwrap();
+    process::signal(process::children(pair.cluster.node(0).pid)[0], "KILL").unwrap();
+    wait_line(&pair.there, "up/n 1499");
+    pair.cluster.wait_flow_dry("hq").unwrap();
+    assert!(payloads(&pair.there, "up/n") == numbers);
+    let verified =
+        pair.cluster.run(&format!("flow verify hq --admin http://{}", pair.cluster.admin_address()));
+    assert!(verified.unwrap().contains("with 1,500 messages, 0 faults"));
 }
 
 #[test]

@@ -93,7 +93,13 @@ fn status_metrics_and_commands_know_a_bridge() {
     assert_eq!(backlogs.keys().collect::<Vec<_>>(), ["{flow=\"hq\"}"]);
     expect(&cluster, "flow check hq", 0, &["MQTT bridge", "165 messages per second", "no errors"]);
     expect(&cluster, "flow adopt hq --yes", 2, &["is a bridge"]);
-    assert!(cluster.run("flow tables hq.toml").unwrap_err().to_string().contains("a bridge has no tables"));
+    assert!(
+        cluster
+            .run("flow tables hq.toml")
+            .unwrap_err()
+            .to_string()
+            .contains("a bridge or an archive has no tables")
+    );
 
     let table = "from = { topics = [\"a\"] }\nto = { postgres = \"env:A\", table = \"t\" }\ncolumns = { c = \"topic\" }";
     assert!(cluster.apply_flow("hq", table).unwrap_err().to_string().contains("a new name"));

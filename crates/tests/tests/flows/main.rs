@@ -5,6 +5,7 @@
 //! Invariants: a test that needs PostgreSQL says "skipped" without it. Spec: contract D16.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
+mod archive;
 mod backlog;
 mod changes;
 mod client;
@@ -14,6 +15,7 @@ mod feed;
 mod messages;
 mod plant;
 mod positions;
+mod replay;
 mod restore;
 mod trouble;
 mod workers;

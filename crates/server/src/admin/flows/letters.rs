@@ -10,6 +10,7 @@ use axum::extract::State;
 use axum::response::Json;
 use quorate_api::ErrorBody;
 use quorate_api::flows::{DeadLetterPage, LetterChoice, LettersSettled};
+use quorate_flow::definition::{Flow, Work};
 use quorate_flow::letters::{LettersError, Span, Visit};
 use quorate_flow::position::Position;
 use serde::Deserialize;
@@ -115,8 +116,14 @@ pub async fn discard(
 
 /// Takes the session, and then counts its letters.
 async fn begin(admin: &AdminState, name: &str, time: Duration) -> Result<(Visit, u64), ApiError> {
-    let is_bridge = admin.access.definitions.read().flows.get(name).map(|flow| flow.bridge().is_some());
-    if !is_bridge.ok_or_else(|| no_flow(name))? {
+    let kind = |flow: &Flow| (flow.bridge().is_some(), flow.work == Work::Archive);
+    let known = admin.access.definitions.read().flows.get(name).map(kind);
+    let (is_bridge, is_archive) = known.ok_or_else(|| no_flow(name))?;
+    if is_archive {
+        let message = format!("flow {name} only archives, and so has no dead letters");
+        return Err(ApiError::conflict("flow_no_bridge", message, "an archive takes every message"));
+    }
+    if !is_bridge {
         let message = format!("the dead letters of flow {name} are in its database");
         return Err(ApiError::conflict(
             "flow_no_bridge",

@@ -22,6 +22,7 @@ use crate::status::metrics::catalog::{self, Metric};
 struct Defined {
     is_paused: bool,
     is_bridge: bool,
+    has_archive: bool,
 }
 
 /// Writes them.
@@ -29,7 +30,11 @@ pub async fn render(admin: &AdminState, text: &mut Text) {
     let all = sessions(&admin.inquiry, Lag::Wanted).await.unwrap_or_default();
     let flows: BTreeMap<String, Defined> = {
         let definitions = admin.access.definitions.read();
-        let defined = |flow: &Flow| Defined { is_paused: flow.paused, is_bridge: flow.bridge().is_some() };
+        let defined = |flow: &Flow| Defined {
+            is_paused: flow.paused,
+            is_bridge: flow.bridge().is_some(),
+            has_archive: flow.archive.is_some(),
+        };
         definitions.flows.iter().map(|(name, flow)| (name.clone(), defined(flow))).collect()
     };
     let session = |name: &str| all.get(name).and_then(Option::as_ref);
@@ -79,7 +84,8 @@ fn workers(text: &mut Text, heard: &[(&str, Defined, &Heard)]) {
             &[("row", counts.rows)]
         };
         let shared = [("dead", counts.dead), ("left_out", counts.left_out), ("repeated", counts.repeated)];
-        for (outcome, count) in own.iter().chain(&shared) {
+        let archived = defined.has_archive.then_some(("archived", counts.archived));
+        for (outcome, count) in own.iter().chain(&archived).chain(&shared) {
             text.sample(&catalog::FLOW_MESSAGES, &[flow, outcome], *count);
         }
     }

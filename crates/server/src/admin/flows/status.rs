@@ -78,7 +78,7 @@ impl Survey {
         let partition = home_partition(client_id(&flow.name).as_str(), self.partitions);
         let lineage = self.lineages.get(&partition);
         let ancestors = lineage.iter().flat_map(|lineage| &lineage.ancestors);
-        let (kind, target) = other_end(&flow.work);
+        let (kind, target) = other_end(flow);
         let texts =
             |filters: &[TopicFilter]| filters.iter().map(|filter| filter.as_str().to_owned()).collect();
         let mut status = FlowStatus {
@@ -87,6 +87,7 @@ impl Survey {
             reason,
             kind,
             target,
+            archive: flow.archive.as_ref().map(|archive| archive.url.clone()),
             topics: texts(&flow.topics),
             inbound_topics: texts(&flow.bridge().map(Bridge::inbound_filters).unwrap_or_default()),
             node: worker_at.and_then(|node| self.names.get(&node).cloned()),
@@ -101,6 +102,7 @@ impl Survey {
                 .map_or(0, |report| report.messages_per_second),
             dead_letters: match flow.bridge() {
                 Some(_) => letters.flatten().map(|session| session.backlog.messages),
+                None if flow.work == Work::Archive => Some(0),
                 None => report.and_then(|report| report.dead_letters),
             },
             replica_differences: report.map(|report| report.replica_differences.clone()).unwrap_or_default(),
@@ -145,8 +147,11 @@ pub fn no_flow(name: &str) -> ApiError {
     )
 }
 
-fn other_end(work: &Work) -> (FlowKind, String) {
-    match work {
+fn other_end(flow: &Flow) -> (FlowKind, String) {
+    match &flow.work {
+        Work::Archive => {
+            (FlowKind::Archive, flow.archive.iter().map(|archive| archive.url.as_str()).collect())
+        }
         Work::Table(table) => {
             let target = &table.target;
             let kind = match target.engine {
@@ -197,6 +202,7 @@ fn state(
                 (Some(_), _) if flow.bridge().is_some() => {
                     "its worker is connecting to the remote".to_owned()
                 }
+                (Some(_), _) if flow.work == Work::Archive => "its worker is opening the archive".to_owned(),
                 (Some(_), _) => "its worker is connecting to the database".to_owned(),
                 (None, Some(user)) => format!("no worker is connected; start one that logs in as {user:?}"),
                 (None, None) => {

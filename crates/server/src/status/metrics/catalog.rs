@@ -286,7 +286,7 @@ catalog! {
         FLOW_PAUSED = Gauge "quorate_flow_paused" ["flow"]
             "1 while the flow is paused";
         FLOW_MESSAGES = Counter "quorate_flow_messages_total" ["flow", "outcome"]
-            "messages that workers connected to this node settled: `row` of a table; `sent`, `received` or `looped` of a bridge; `dead`, `left_out` or `repeated`";
+            "messages that workers connected to this node settled: `row` of a table; `archived`; `sent`, `received` or `looped` of a bridge; `dead`, `left_out` or `repeated`";
         FLOW_QOS0 = Counter "quorate_flow_qos0_total" ["flow", "outcome"]
             "QoS 0 messages that reached those workers: `written` or `dropped`";
         FLOW_GAPS = Counter "quorate_flow_gaps_total" ["flow"]
