@@ -241,6 +241,13 @@ impl Connection {
 
     async fn handshake(&mut self, until: Instant, waited: Duration) -> Result<ConnAck, ClientError> {
         let connack = loop {
+            // A broker of MQTT 3 refuses version 5 in its own format [MQTT-3.1.2-2].
+            if self.incoming.starts_with(&[0x20, 2, 0, 1]) {
+                return Err(ClientError::Refused {
+                    reason: ReasonCode::UNSUPPORTED_PROTOCOL_VERSION,
+                    text: String::new(),
+                });
+            }
             match self.next_packet()? {
                 Some(Packet::ConnAck(connack)) => break connack,
                 Some(other) => {
@@ -281,8 +288,12 @@ impl Connection {
         if self.incoming.is_empty() {
             return Ok(None);
         }
-        let packet = quorate_codec::decode(&mut self.incoming, self.version, Role::Server, &self.limits)
+        let refusal = self.mask_refusal();
+        let mut packet = quorate_codec::decode(&mut self.incoming, self.version, Role::Server, &self.limits)
             .map_err(|error| ClientError::Protocol { problem: error.to_string() })?;
+        if let (Some(Packet::PubAck(ack) | Packet::PubRec(ack)), Some(reason)) = (&mut packet, refusal) {
+            ack.reason = reason;
+        }
         match packet {
             Some(Packet::Disconnect(Disconnect { reason, reason_string, .. })) => {
                 let text = reason_string.as_ref().map_or("", |text| text.as_str()).to_owned();
@@ -290,6 +301,20 @@ impl Connection {
             }
             packet => Ok(packet),
         }
+    }
+
+    /// If the next packet is a whole PUBACK or PUBREC with a failure, puts one in that these packets may have, and returns the real one.
+    /// Mosquitto refuses a message above its `message_size_limit` with 0x95, which MQTT does not allow there.
+    fn mask_refusal(&mut self) -> Option<ReasonCode> {
+        let came = self.incoming.len();
+        let [0x40 | 0x50, length @ 3..0x80, _, _, code @ 0x80..=0xff, ..] = &mut *self.incoming else {
+            return None;
+        };
+        let reason = ReasonCode::from_value(*code).unwrap_or(ReasonCode::UNSPECIFIED_ERROR);
+        (came >= 2 + usize::from(*length)).then(|| {
+            *code = ReasonCode::UNSPECIFIED_ERROR.value();
+            reason
+        })
     }
 
     /// Puts a packet into the write buffer. It leaves at the next [`Connection::exchange`].
