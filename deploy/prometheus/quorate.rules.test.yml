@@ -1167,3 +1167,157 @@ tests:
       - expr: 'count by (instance) (ALERTS{alertname="QuorateFilesHigh", alertstate="firing"})'
         eval_time: 44m30s
         exp_samples: []
+  - name: QuoratePublisherDisconnected
+    interval: 15s
+    input_series:
+      - series: 'quorate_publisher_connected{job="quorate", instance="n1", flow="a"}'
+        values: '1x39 0x79 1x59'
+      - series: 'quorate_publisher_connected{job="quorate", instance="n2", flow="a"}'
+        values: '0x180'
+      - series: 'quorate_publisher_connected{job="quorate", instance="n1", flow="moved"}'
+        values: '1x39 0x140'
+      - series: 'quorate_publisher_connected{job="quorate", instance="n2", flow="moved"}'
+        values: '0x47 1x132'
+    promql_expr_test:
+      - expr: 'count by (flow) (ALERTS{alertname="QuoratePublisherDisconnected", alertstate="firing"})'
+        eval_time: 9m45s
+        exp_samples: []
+      - expr: 'count by (flow) (ALERTS{alertname="QuoratePublisherDisconnected", alertstate="firing"})'
+        eval_time: 14m45s
+        exp_samples: []
+      - expr: 'count by (flow) (ALERTS{alertname="QuoratePublisherDisconnected", alertstate="firing"})'
+        eval_time: 15m
+        exp_samples:
+          - labels: '{flow="a"}'
+            value: 1
+      - expr: 'count by (flow) (ALERTS{alertname="QuoratePublisherDisconnected", alertstate="firing"})'
+        eval_time: 29m30s
+        exp_samples:
+          - labels: '{flow="a"}'
+            value: 1
+      - expr: 'count by (flow) (ALERTS{alertname="QuoratePublisherDisconnected", alertstate="firing"})'
+        eval_time: 31m
+        exp_samples: []
+  - name: QuoratePublisherConnectsFailing
+    interval: 15s
+    input_series:
+      - series: 'quorate_publisher_connection_attempts_total{job="quorate", instance="n1", flow="a"}'
+        values: '0+100x200'
+      - series: 'quorate_publisher_connection_failures_total{job="quorate", instance="n1", flow="a"}'
+        values: '0x39 0+11x79 869x80'
+      - series: 'quorate_publisher_connection_attempts_total{job="quorate", instance="n1", flow="well"}'
+        values: '0+100x200'
+      - series: 'quorate_publisher_connection_failures_total{job="quorate", instance="n1", flow="well"}'
+        values: '0+9x200'
+      - series: 'quorate_publisher_connection_attempts_total{job="quorate", instance="n1", flow="idle"}'
+        values: '3x200'
+      - series: 'quorate_publisher_connection_failures_total{job="quorate", instance="n1", flow="idle"}'
+        values: '2x200'
+    promql_expr_test:
+      - expr: 'count by (flow) (ALERTS{alertname="QuoratePublisherConnectsFailing", alertstate="firing"})'
+        eval_time: 9m45s
+        exp_samples: []
+      - expr: 'count by (flow) (ALERTS{alertname="QuoratePublisherConnectsFailing", alertstate="firing"})'
+        eval_time: 18m
+        exp_samples: []
+      - expr: 'count by (flow) (ALERTS{alertname="QuoratePublisherConnectsFailing", alertstate="firing"})'
+        eval_time: 22m
+        exp_samples:
+          - labels: '{flow="a"}'
+            value: 1
+      - expr: 'count by (flow) (ALERTS{alertname="QuoratePublisherConnectsFailing", alertstate="firing"})'
+        eval_time: 29m
+        exp_samples:
+          - labels: '{flow="a"}'
+            value: 1
+      - expr: 'count by (flow) (ALERTS{alertname="QuoratePublisherConnectsFailing", alertstate="firing"})'
+        eval_time: 35m
+        exp_samples: []
+  - name: QuoratePublisherPublishesFailing
+    interval: 15s
+    input_series:
+      - series: 'quorate_publisher_publishes_total{job="quorate", instance="n1", flow="a"}'
+        values: '0+100x200'
+      - series: 'quorate_publisher_publish_failures_total{job="quorate", instance="n1", flow="a"}'
+        values: '0x39 0+6x79 474x80'
+      - series: 'quorate_publisher_publishes_total{job="quorate", instance="n1", flow="well"}'
+        values: '0+100x200'
+      - series: 'quorate_publisher_publish_failures_total{job="quorate", instance="n1", flow="well"}'
+        values: '0+4x200'
+      - series: 'quorate_publisher_publishes_total{job="quorate", instance="n1", flow="idle"}'
+        values: '3x200'
+      - series: 'quorate_publisher_publish_failures_total{job="quorate", instance="n1", flow="idle"}'
+        values: '2x200'
+    promql_expr_test:
+      - expr: 'count by (flow) (ALERTS{alertname="QuoratePublisherPublishesFailing", alertstate="firing"})'
+        eval_time: 9m45s
+        exp_samples: []
+      - expr: 'count by (flow) (ALERTS{alertname="QuoratePublisherPublishesFailing", alertstate="firing"})'
+        eval_time: 17m
+        exp_samples: []
+      - expr: 'count by (flow) (ALERTS{alertname="QuoratePublisherPublishesFailing", alertstate="firing"})'
+        eval_time: 22m
+        exp_samples:
+          - labels: '{flow="a"}'
+            value: 1
+      - expr: 'count by (flow) (ALERTS{alertname="QuoratePublisherPublishesFailing", alertstate="firing"})'
+        eval_time: 29m
+        exp_samples:
+          - labels: '{flow="a"}'
+            value: 1
+      - expr: 'count by (flow) (ALERTS{alertname="QuoratePublisherPublishesFailing", alertstate="firing"})'
+        eval_time: 35m
+        exp_samples: []
+  - name: QuoratePublisherQueueOld
+    interval: 15s
+    input_series:
+      - series: 'quorate_flow_lag_seconds{job="quorate", instance="n1", flow="a"}'
+        values: '0x39 0+15x79 0x59'
+      - series: 'quorate_publisher_connected{job="quorate", instance="n2", flow="a"}'
+        values: '1x180'
+      - series: 'quorate_flow_lag_seconds{job="quorate", instance="n1", flow="table"}'
+        values: '0+15x180'
+    promql_expr_test:
+      - expr: 'count by (flow) (ALERTS{alertname="QuoratePublisherQueueOld", alertstate="firing"})'
+        eval_time: 9m45s
+        exp_samples: []
+      - expr: 'count by (flow) (ALERTS{alertname="QuoratePublisherQueueOld", alertstate="firing"})'
+        eval_time: 24m45s
+        exp_samples: []
+      - expr: 'count by (flow) (ALERTS{alertname="QuoratePublisherQueueOld", alertstate="firing"})'
+        eval_time: 26m
+        exp_samples:
+          - labels: '{flow="a"}'
+            value: 1
+      - expr: 'count by (flow) (ALERTS{alertname="QuoratePublisherQueueOld", alertstate="firing"})'
+        eval_time: 29m30s
+        exp_samples:
+          - labels: '{flow="a"}'
+            value: 1
+      - expr: 'count by (flow) (ALERTS{alertname="QuoratePublisherQueueOld", alertstate="firing"})'
+        eval_time: 31m
+        exp_samples: []
+  - name: QuoratePublisherEventOverdue
+    interval: 15s
+    input_series:
+      - series: 'quorate_publisher_overdue_resources{job="quorate", instance="n1", flow="a"}'
+        values: '0x39 1x79 0x59'
+      - series: 'quorate_publisher_overdue_resources{job="quorate", instance="n1", flow="well"}'
+        values: '0x180'
+    promql_expr_test:
+      - expr: 'count by (flow) (ALERTS{alertname="QuoratePublisherEventOverdue", alertstate="firing"})'
+        eval_time: 9m45s
+        exp_samples: []
+      - expr: 'count by (flow) (ALERTS{alertname="QuoratePublisherEventOverdue", alertstate="firing"})'
+        eval_time: 10m
+        exp_samples:
+          - labels: '{flow="a"}'
+            value: 1
+      - expr: 'count by (flow) (ALERTS{alertname="QuoratePublisherEventOverdue", alertstate="firing"})'
+        eval_time: 29m30s
+        exp_samples:
+          - labels: '{flow="a"}'
+            value: 1
+      - expr: 'count by (flow) (ALERTS{alertname="QuoratePublisherEventOverdue", alertstate="firing"})'
+        eval_time: 31m
+        exp_samples: []

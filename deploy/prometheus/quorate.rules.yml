@@ -442,3 +442,49 @@ groups:
           summary: "{{ $labels.instance }} is using {{ $value | humanizePercentage }} of its file descriptors"
           description: "Each connection needs a file descriptor. When none are left, new connections wait in the kernel's queue."
           runbook: docs/operations/alerts.md#quoratefileshigh
+
+  - name: quorate-publisher
+    rules:
+      - alert: QuoratePublisherDisconnected
+        expr: max by (job, flow) (quorate_publisher_connected) == 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Publisher {{ $labels.flow }} has had no connection for five minutes"
+          description: "Its events wait in the cluster, so machines are switched neither on nor off."
+          runbook: docs/operations/alerts.md#quoratepublisherdisconnected
+      - alert: QuoratePublisherConnectsFailing
+        expr: sum by (job, flow) (increase(quorate_publisher_connection_failures_total[10m])) / sum by (job, flow) (increase(quorate_publisher_connection_attempts_total[10m])) > 0.1
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the attempts of publisher {{ $labels.flow }} to connect have failed"
+          description: "More than 10 % failed in the last ten minutes."
+          runbook: docs/operations/alerts.md#quoratepublisherconnectsfailing
+      - alert: QuoratePublisherPublishesFailing
+        expr: sum by (job, flow) (increase(quorate_publisher_publish_failures_total[10m])) / sum by (job, flow) (increase(quorate_publisher_publishes_total[10m])) > 0.05
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The server of publisher {{ $labels.flow }} has refused {{ $value | humanizePercentage }} of its messages"
+          description: "More than 5 % were refused in the last ten minutes."
+          runbook: docs/operations/alerts.md#quoratepublisherpublishesfailing
+      - alert: QuoratePublisherQueueOld
+        expr: max by (job, flow) (quorate_flow_lag_seconds) > 900 and on (job, flow) quorate_publisher_connected
+        labels:
+          severity: critical
+        annotations:
+          summary: "A message of publisher {{ $labels.flow }} has waited for {{ $value | humanizeDuration }}"
+          description: "The machine that it is meant for may be in the wrong state."
+          runbook: docs/operations/alerts.md#quoratepublisherqueueold
+      - alert: QuoratePublisherEventOverdue
+        expr: max by (job, flow) (quorate_publisher_overdue_resources) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "The server of publisher {{ $labels.flow }} keeps refusing the newest event of a resource"
+          description: "The event has used up its retries. It is never given up, and the machine may be in the wrong state until it is taken."
+          runbook: docs/operations/alerts.md#quoratepublishereventoverdue

@@ -12,7 +12,8 @@ use utoipa::ToSchema;
 use crate::error::ErrorDetail;
 
 /// Every kind of definition.
-pub const KINDS: [&str; 9] = ["policy", "user", "role", "grant", "topic", "ban", "issuer", "token", "flow"];
+pub const KINDS: [&str; 10] =
+    ["policy", "user", "role", "grant", "topic", "ban", "issuer", "token", "flow", "resource"];
 
 /// The name of the only definition of the kind `policy`.
 pub const SETTINGS: &str = "settings";
@@ -34,7 +35,7 @@ pub enum Mode {
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Definition {
-    /// `policy`, `user`, `role`, `grant`, `topic`, `ban`, `issuer` or `token`.
+    /// `policy`, `user`, `role`, `grant`, `topic`, `ban`, `issuer`, `token`, `flow` or `resource`.
     pub kind: String,
     /// Its name within the kind.
     pub name: String,

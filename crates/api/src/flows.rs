@@ -51,6 +51,47 @@ pub struct FlowStatus {
     pub gap: Option<Gap>,
     /// How the table on a SQL Server replica differs from that on the primary.
     pub replica_differences: Vec<String>,
+    /// Whether a bridge or publisher has a connection to its remote.
+    pub connected: bool,
+    /// Resources of a publisher whose newest event has used up its retries, and is still being tried.
+    pub overdue: u64,
+    /// What is wrong now, as far as the cause is known.
+    pub troubles: Vec<Trouble>,
+}
+
+/// Something that holds a flow up.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Trouble {
+    /// Where the fault lies.
+    pub cause: Cause,
+    /// What has happened.
+    pub message: String,
+}
+
+/// Where the fault lies when messages do not reach an MQTT broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Cause {
+    /// Its address cannot be reached.
+    Network,
+    /// Its name cannot be resolved.
+    Dns,
+    /// It refuses the login, or the password cannot be read.
+    Credentials,
+    /// TLS fails.
+    Certificate,
+    /// It denies a topic.
+    TopicPermission,
+    /// It refuses a message for its size.
+    Size,
+    /// A template makes no valid topic or message.
+    Template,
+    /// The cluster is short of room.
+    Resources,
+    /// It is reached, but does not serve.
+    Broker,
+    /// `MQTT_MAX_RETRIES` or `MQTT_RETRY_DELAY_MS` is unfit.
+    RetrySettings,
 }
 
 /// What is at the other end of a flow.
@@ -70,6 +111,8 @@ pub enum FlowKind {
     Http,
     /// An archive, and nothing behind it.
     Archive,
+    /// An MQTT broker that gets the events of resources.
+    Publisher,
 }
 
 /// What a flow is doing.
@@ -141,7 +184,7 @@ pub struct FlowCounts {
     pub looped: u64,
     /// Written as dead letters.
     pub dead: u64,
-    /// Left out by a condition, or by a bridge because they had expired or matched none of its topics.
+    /// Left out by a condition, or by a bridge because they had expired or matched none of its topics, or replaced by a later event.
     pub left_out: u64,
     /// Skipped, because they had been written before or, with `once`, taken in before.
     pub repeated: u64,
@@ -149,6 +192,30 @@ pub struct FlowCounts {
     pub qos0_written: u64,
     /// Messages of QoS 0 that reached a worker and were given up.
     pub qos0_dropped: u64,
+    /// Times that the remote refused a message.
+    pub refusals: u64,
+    /// Connections to the remote.
+    pub connects: u64,
+    /// Attempts to connect that failed.
+    pub connect_failures: u64,
+    /// Connections that have ended.
+    pub disconnects: u64,
+    /// When some of these happened last.
+    pub last: FlowMoments,
+}
+
+/// Times in milliseconds since 1970, by the clocks of the workers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct FlowMoments {
+    /// A connection to the remote began.
+    pub connect_ms: Option<i64>,
+    /// One ended.
+    pub disconnect_ms: Option<i64>,
+    /// The remote took a message.
+    pub sent_ms: Option<i64>,
+    /// It refused one.
+    pub refusal_ms: Option<i64>,
 }
 
 /// Acknowledged messages that the database has lost.
@@ -263,6 +330,12 @@ pub struct WorkerReport {
     pub gap: Option<Gap>,
     /// How the replica's table differs from the primary's.
     pub replica_differences: Vec<String>,
+    /// Whether it has a connection to the remote.
+    pub connected: bool,
+    /// Resources whose newest event has used up its retries.
+    pub overdue: u64,
+    /// The causes that it knows.
+    pub troubles: Vec<Trouble>,
 }
 
 impl FlowKind {
@@ -275,14 +348,15 @@ impl FlowKind {
             FlowKind::Amqp => "amqp",
             FlowKind::Http => "http",
             FlowKind::Archive => "archive",
+            FlowKind::Publisher => "publisher",
         }
     }
 
-    /// Whether the flow is a bridge. Otherwise it writes a table or an archive.
+    /// Whether the flow is a bridge or a publisher. Otherwise it writes a table or an archive.
     pub fn is_bridge(self) -> bool {
         match self {
             FlowKind::Postgres | FlowKind::Mssql | FlowKind::Archive => false,
-            FlowKind::Mqtt | FlowKind::Amqp | FlowKind::Http => true,
+            FlowKind::Mqtt | FlowKind::Amqp | FlowKind::Http | FlowKind::Publisher => true,
         }
     }
 }
@@ -325,6 +399,11 @@ impl FlowCounts {
             repeated,
             qos0_written,
             qos0_dropped,
+            refusals,
+            connects,
+            connect_failures,
+            disconnects,
+            last,
         } = other;
         self.rows = self.rows.saturating_add(rows);
         self.archived = self.archived.saturating_add(archived);
@@ -336,5 +415,15 @@ impl FlowCounts {
         self.repeated = self.repeated.saturating_add(repeated);
         self.qos0_written = self.qos0_written.saturating_add(qos0_written);
         self.qos0_dropped = self.qos0_dropped.saturating_add(qos0_dropped);
+        self.refusals = self.refusals.saturating_add(refusals);
+        self.connects = self.connects.saturating_add(connects);
+        self.connect_failures = self.connect_failures.saturating_add(connect_failures);
+        self.disconnects = self.disconnects.saturating_add(disconnects);
+        self.last = FlowMoments {
+            connect_ms: self.last.connect_ms.max(last.connect_ms),
+            disconnect_ms: self.last.disconnect_ms.max(last.disconnect_ms),
+            sent_ms: self.last.sent_ms.max(last.sent_ms),
+            refusal_ms: self.last.refusal_ms.max(last.refusal_ms),
+        };
     }
 }

@@ -19,6 +19,7 @@ pub mod listeners;
 pub mod membership;
 pub mod operate;
 pub mod policy;
+pub mod publisher;
 pub mod queue;
 pub mod readiness;
 pub mod retained;

@@ -12,10 +12,12 @@ use utoipa::ToSchema;
 /// The kind of definition under which tokens are stored.
 pub const TOKEN_KIND: &str = "token";
 
-/// What a caller may do at the admin listener. Each role includes the ones before it.
+/// What a caller may do at the admin listener. From `viewer` on, each role includes the ones before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum AdminRole {
+    /// Posts the events of resources, and nothing else. An operator may post them too.
+    Events,
     /// Reads state, metrics and definitions, but no payloads.
     Viewer,
     /// Also drains nodes, moves leadership, kicks clients, purges sessions and reads payloads.
@@ -25,9 +27,15 @@ pub enum AdminRole {
 }
 
 impl AdminRole {
+    /// Whether this role may do what another one may.
+    pub fn includes(self, other: AdminRole) -> bool {
+        self >= other && (self, other) != (AdminRole::Viewer, AdminRole::Events)
+    }
+
     /// The role as documents and commands spell it.
     pub fn as_str(self) -> &'static str {
         match self {
+            AdminRole::Events => "events",
             AdminRole::Viewer => "viewer",
             AdminRole::Operator => "operator",
             AdminRole::Admin => "admin",
@@ -45,11 +53,11 @@ impl FromStr for AdminRole {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<AdminRole, &'static str> {
-        let roles = [AdminRole::Viewer, AdminRole::Operator, AdminRole::Admin];
+        let roles = [AdminRole::Events, AdminRole::Viewer, AdminRole::Operator, AdminRole::Admin];
         roles
             .into_iter()
             .find(|role| role.as_str() == text)
-            .ok_or("the role must be viewer, operator or admin")
+            .ok_or("the role must be viewer, operator, admin or events")
     }
 }
 

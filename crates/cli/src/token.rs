@@ -23,7 +23,8 @@ use crate::table::Table;
 #[derive(Args, Debug)]
 #[command(after_help = "\
 A viewer reads state, metrics and definitions. An operator also drains nodes, kicks clients, purges sessions and reads \
-payloads. An admin also changes definitions and membership, and takes backups. See docs/operations/exposure.md.")]
+payloads. An admin also changes definitions and membership, and takes backups. The role events only posts the events of \
+resources. See docs/operations/exposure.md.")]
 pub struct TokenArgs {
     #[command(subcommand)]
     command: TokenCommand,
@@ -49,7 +50,7 @@ struct AddArgs {
     /// The token's name, which change records and logs show
     name: String,
     /// What the holder may do
-    #[arg(long, value_parser = PossibleValuesParser::new(["viewer", "operator", "admin"]).try_map(|role| role.parse::<AdminRole>()))]
+    #[arg(long, value_parser = PossibleValuesParser::new(["viewer", "operator", "admin", "events"]).try_map(|role| role.parse::<AdminRole>()))]
     role: AdminRole,
     #[command(flatten)]
     end: EndArgs,

@@ -9,6 +9,7 @@ pub mod listener;
 pub mod log;
 pub mod node;
 pub mod peer;
+pub mod secrets;
 pub mod storage;
 pub mod sys;
 pub mod telemetry;

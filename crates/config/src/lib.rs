@@ -33,6 +33,7 @@ use crate::keys::limits::read_limits;
 use crate::keys::log::read_log;
 use crate::keys::node::read_node;
 use crate::keys::peer::read_peer;
+use crate::keys::secrets::read_secrets;
 use crate::keys::storage::read_storage;
 use crate::keys::sys::read_sys;
 use crate::keys::telemetry::read_telemetry;
@@ -51,6 +52,7 @@ pub use crate::keys::listener::{
 pub use crate::keys::log::{LogFormat, LogSettings};
 pub use crate::keys::node::NodeSettings;
 pub use crate::keys::peer::PeerSettings;
+pub use crate::keys::secrets::SecretSettings;
 pub use crate::keys::storage::StorageSettings;
 pub use crate::keys::sys::SysSettings;
 pub use crate::keys::telemetry::{Endpoint, TelemetrySettings};
@@ -79,6 +81,8 @@ pub struct Config {
     pub log: LogSettings,
     /// `[telemetry]`.
     pub telemetry: TelemetrySettings,
+    /// `[secrets]`.
+    pub secrets: SecretSettings,
 }
 
 const LOOPBACK: [u8; 4] = [127, 0, 0, 1];
@@ -106,6 +110,7 @@ impl Default for Config {
                 advertise: None,
             },
             peer: None,
+            secrets: SecretSettings::default(),
             cluster: ClusterSettings {
                 name: "quorate".to_owned(),
                 partitions: 16,
@@ -192,7 +197,10 @@ fn read_root(reader: &mut Reader<'_>, root: &mut Section<'_, '_>, base: &Path) -
     let log = read_log(reader, section, defaults.log);
     let section = root.section(reader, "telemetry");
     let telemetry = read_telemetry(reader, section);
-    let config = Config { node, listeners, admin, peer, cluster, limits, storage, sys, log, telemetry };
+    let section = root.section(reader, "secrets");
+    let secrets = read_secrets(reader, section, base);
+    let config =
+        Config { node, listeners, admin, peer, cluster, limits, storage, sys, log, telemetry, secrets };
     check_relations(reader, &config, &cluster_place, &peer_place);
     check_ports(reader, &config, &admin_place, &peer_bind_place);
     config

@@ -11,11 +11,13 @@ mod answers;
 mod archiving;
 mod copies;
 mod courier;
+mod lanes;
 mod limits;
 mod mqtt;
 mod outbox;
 mod port;
 mod relay;
+mod retries;
 mod tls;
 mod unarchived;
 mod uplink;
@@ -35,7 +37,8 @@ pub use self::copies::Copies;
 use self::copies::Link;
 use self::courier::Courier;
 pub use self::courier::Setback;
-use self::limits::{ATTEMPT_PAUSE_MAX, ATTEMPT_PAUSE_MIN};
+use self::limits::{ATTEMPT_PAUSE_MAX, ATTEMPT_PAUSE_MIN, PUBLISHER_PAUSE_MAX, PUBLISHER_PAUSE_MIN};
+pub use self::mqtt::{Failure, check as check_broker};
 use self::port::Port;
 use crate::definition::Bridge;
 use crate::worker::handshake::Assignment;
@@ -45,6 +48,7 @@ use crate::worker::news::News;
 /// What a process remembers of one bridge from one turn to the next.
 pub struct Memory {
     backoff: Backoff,
+    publisher_backoff: Backoff,
     link: Link,
 }
 
@@ -52,7 +56,8 @@ impl Memory {
     /// For a bridge that this process has not worked yet.
     pub fn new(flow: &str, copies: Rc<RefCell<Copies>>) -> Memory {
         let backoff = Backoff::new(2 * ATTEMPT_PAUSE_MIN, ATTEMPT_PAUSE_MAX, unique());
-        Memory { backoff, link: Link::new(flow, copies) }
+        let publisher_backoff = Backoff::new(2 * PUBLISHER_PAUSE_MIN, PUBLISHER_PAUSE_MAX, unique());
+        Memory { backoff, publisher_backoff, link: Link::new(flow, copies) }
     }
 }
 
@@ -62,7 +67,7 @@ impl Memory {
 /// Why the worker would fail.
 pub async fn check(flow: &str, bridge: &Bridge) -> Result<String, Setback> {
     match bridge {
-        Bridge::Mqtt(bridge) => mqtt::check(flow, bridge).await,
+        Bridge::Mqtt(bridge) => check_broker(flow, bridge).await.map_err(|failure| failure.setback),
         Bridge::AmqpOut(target) => amqp::check(flow, amqp::Way::Out(target)).await,
         Bridge::AmqpIn(source) => amqp::check(flow, amqp::Way::In(source)).await,
         Bridge::Webhook(webhook) => webhook::check(webhook).await,
@@ -74,9 +79,10 @@ pub(crate) async fn work(
     mut connection: Connection,
     (assignment, bridge): (&Assignment, &Bridge),
     news: &mut News,
-    Memory { backoff, link }: &mut Memory,
+    Memory { backoff, publisher_backoff, link }: &mut Memory,
 ) -> Result<Duration, ClientError> {
     news.begin(Instant::now());
+    let backoff = if assignment.flow.publisher().is_some() { publisher_backoff } else { backoff };
     let port = Port::new(assignment, bridge, news);
     let carrying = async {
         match bridge {

@@ -16,6 +16,7 @@ pub mod limits;
 pub mod mqtt;
 mod once;
 pub mod profile;
+pub mod publisher;
 pub mod rule;
 mod table;
 mod target;
@@ -34,7 +35,9 @@ pub use crate::definition::endpoint::{Endpoint, Scheme, TlsFiles};
 pub use crate::definition::fields::Problem;
 use crate::definition::fields::{Fields, Read, filter_of, flag, list, problem, text, word};
 use crate::definition::limits::{FLOW_NAME_BYTES_MAX, FLOW_TOPICS_MAX};
+use crate::definition::mqtt::MqttBridge;
 pub use crate::definition::once::{Identifier, Once};
+use crate::definition::publisher::Publisher;
 pub use crate::definition::table::TableFlow;
 pub use crate::definition::target::{Engine, Target};
 pub use crate::secret::Secret;
@@ -46,7 +49,7 @@ const FROM_EXAMPLE: &str = r#"{ topics = ["plant/+/temp"] }"#;
 pub struct Flow {
     /// Its name.
     pub name: String,
-    /// What it subscribes to, without a shared filter. Empty only for a bridge that sends nothing.
+    /// What it subscribes to, without a shared filter. Empty only for a publisher, and for a bridge that sends nothing.
     pub topics: Vec<TopicFilter>,
     /// Whether it also takes what is retained when it begins.
     pub retained: bool,
@@ -107,7 +110,10 @@ impl Flow {
         let has = |path| document.pointer(path).is_some();
         let bridge = |(topics, bridge)| (topics, Work::Bridge(Box::new(bridge)));
         let is_mqtt = has("/remote") || has("/topics") && !has("/from");
-        let read = if is_mqtt {
+        let read = if has("/publisher") {
+            mqtt::read_publisher(name, document, &mut fields)
+                .map(|mqtt| bridge((Vec::new(), Bridge::Mqtt(mqtt))))
+        } else if is_mqtt {
             mqtt::read(&mut fields).map(|mqtt| bridge((mqtt.outbound_filters(), Bridge::Mqtt(mqtt))))
         } else if has("/from/amqp") {
             amqp::source(&mut fields).map(|source| bridge((Vec::new(), Bridge::AmqpIn(source))))
@@ -167,6 +173,12 @@ impl Flow {
             Work::Bridge(bridge) => Some(bridge),
             Work::Table(_) | Work::Archive => None,
         }
+    }
+
+    /// Its remote and what else it has as a publisher, if it is one.
+    pub fn publisher(&self) -> Option<(&MqttBridge, &Publisher)> {
+        let Bridge::Mqtt(mqtt) = self.bridge()? else { return None };
+        Some((mqtt, mqtt.publisher.as_ref()?))
     }
 
     /// The part that writes a table, if it writes one.

@@ -1,7 +1,7 @@
 //! Flows: the messages of a session become rows of a table, each exactly once (contract D16), or cross a bridge to another system.
 //!
 //! Owns: what a flow's definition means, the mapping from a message to a row, the transaction that writes rows together with the
-//! flow's position, the clients of the databases, the bridges, and the worker that joins them to a session.
+//! flow's position, the clients of the databases, the bridges, the templates of the publisher, and the worker that joins them to a session.
 //! Does not: know `node`, `state` or `storage`.
 //! Invariants: a message's text reaches a database only as a bound value; no password is part of an error or of `Debug` output.
 //! Limits: see `limits`. See: docs/decisions/0057-flows-into-tables.md.
@@ -24,7 +24,9 @@ pub mod position;
 #[cfg(feature = "postgres")]
 pub mod postgres;
 pub mod property;
-mod secret;
+pub mod publisher;
+pub mod seal;
+pub mod secret;
 #[cfg(all(feature = "mssql", feature = "postgres"))]
 pub mod server;
 pub mod value;

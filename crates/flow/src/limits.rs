@@ -39,3 +39,21 @@ pub const LETTERS_NAMED_MAX: usize = 10;
 
 /// How long a request that takes no further dead letters waits for the cluster to confirm what it has done.
 pub const LETTERS_CONFIRM_WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// Shortest key in `secrets.key_file`. It is not stretched, so it must be random: these are 128 bits in hexadecimal digits.
+pub const SEAL_KEY_CHARACTERS_MIN: usize = 32;
+
+/// Longest template of a topic or a message.
+pub const TEMPLATE_BYTES_MAX: usize = 8 * 1024;
+
+/// Most opening braces in a template, and a quarter as many other brackets. The parser recurses into each.
+pub const TEMPLATE_BRACES_MAX: usize = 256;
+
+/// Deepest nesting of blocks in a template. Each `else if` counts.
+pub const TEMPLATE_DEPTH_MAX: usize = 16;
+
+/// Bytes of all messages that one event makes for one broker. They are one command in the log.
+pub const EVENT_BYTES_MAX: usize = 256 * 1024;
+
+/// Most entries in `servers` of a resource. Each broker is one commit for each event.
+pub const RESOURCE_SERVERS_MAX: usize = 16;

@@ -18,6 +18,8 @@ pub const CLUSTER: &str = "quorate-cluster";
 pub const LINK: &str = "quorate-link";
 /// Asks the cluster to take a message only once.
 pub const ONCE: &str = "quorate-once";
+/// What a publisher's worker needs to know of a message; see `publisher::Tag`.
+pub const EVENT: &str = "quorate-event";
 
 /// Removes every property with this name, and returns the last value.
 pub fn take(properties: &mut Vec<(Text, Text)>, wanted: &str) -> Option<Text> {

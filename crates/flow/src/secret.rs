@@ -1,12 +1,17 @@
 //! The secrets that a definition names, and how a worker looks them up.
 //!
-//! Invariants: an error never quotes a secret. Limits: `SECRET_BYTES_MAX`.
+//! Invariants: an error never quotes a secret; a file is read for each use, so it can change without a restart.
+//! Limits: `SECRET_BYTES_MAX`.
 
 use std::fmt;
 use std::io::Read;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crate::limits::SECRET_BYTES_MAX;
+use crate::seal::Keys;
+
+/// The variable in which a worker finds the path of the key file. A node sets it for its own workers.
+pub const KEY_FILE_VARIABLE: &str = "QUORATE_SECRETS_KEY_FILE";
 
 /// Where the process of a flow finds a connection string, a password or a key.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -15,6 +20,8 @@ pub enum Secret {
     Env(String),
     /// In this file.
     File(PathBuf),
+    /// In the definition, under the key of the nodes. It is empty in a definition that was shown.
+    Sealed(String),
 }
 
 impl fmt::Display for Secret {
@@ -22,6 +29,7 @@ impl fmt::Display for Secret {
         match self {
             Secret::Env(name) => write!(formatter, "env:{name}"),
             Secret::File(path) => write!(formatter, "file:{}", path.display()),
+            Secret::Sealed(_) => formatter.write_str("the definition"),
         }
     }
 }
@@ -33,6 +41,16 @@ impl Secret {
     /// Why it cannot be read. The caller names the secret.
     pub fn read(&self) -> Result<String, String> {
         let bytes = match self {
+            Secret::Sealed(sealed) if sealed.is_empty() => {
+                return Err(
+                    "only the nodes can open it; `quorate doctor --flow NAME` says how they fare".to_owned()
+                );
+            }
+            Secret::Sealed(sealed) => {
+                let file = std::env::var_os(KEY_FILE_VARIABLE)
+                    .ok_or("it is sealed, and this node has no `secrets.key_file`")?;
+                return load_keys(file.as_ref())?.open(sealed);
+            }
             Secret::Env(name) => {
                 let unset = "the variable is not set; set it for the worker, which by default has the environment of its node";
                 std::env::var_os(name).ok_or(unset)?.into_encoded_bytes()
@@ -52,6 +70,15 @@ impl Secret {
         let text = text.ok_or("it is not UTF-8; save it in that encoding")?;
         Ok(text.trim_start_matches('\u{feff}').trim().to_owned())
     }
+}
+
+/// Reads the key file of a node.
+///
+/// # Errors
+/// What is wrong with it.
+pub fn load_keys(file: &Path) -> Result<Keys, String> {
+    let keys = Secret::File(file.to_owned()).read().and_then(|text| Keys::parse(&text));
+    keys.map_err(|why| format!("cannot use the key file {}: {why}", file.display()))
 }
 
 #[cfg(test)]

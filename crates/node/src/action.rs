@@ -7,6 +7,7 @@ use quorate_codec::{Text, TopicFilter};
 use quorate_state::command::{AdvertisedListener, Duty, RouteTarget};
 use quorate_state::definitions::DefinitionsUpdate;
 use quorate_state::effect::DropReason;
+use quorate_state::resource::EventOutcome;
 use quorate_state::{
     BackupId, ConnId, GroupId, Incarnation, LogIndex, MessagePosition, NodeId, SessionLimits, WillAuthor,
     WillId,
@@ -133,6 +134,13 @@ pub enum Action {
         /// What became of it.
         outcome: Result<(), String>,
     },
+    /// Answer to `Operation::TakeEvent`, once that is durable.
+    EventTaken {
+        /// Number of the operation.
+        number: crate::node::OperationNumber,
+        /// What became of the event.
+        outcome: Result<EventOutcome, EventRefusal>,
+    },
     /// Count dropped messages.
     Dropped(DropReason, u64),
     /// Name a message that a flow had no room for. `Dropped` counts it.
@@ -229,4 +237,13 @@ pub enum Note {
     BodyUnreadable(GroupId, LogIndex),
     /// A membership change of a group was applied.
     Membership(GroupId, String),
+}
+
+/// Why a partition has not taken an event.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum EventRefusal {
+    /// The publisher's backlog is full.
+    Full,
+    /// The partition has no such publisher, or one that is ending.
+    NoPublisher,
 }

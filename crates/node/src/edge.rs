@@ -10,6 +10,7 @@ use quorate_codec::{PacketId, QoS, ReasonCode, Text, TopicFilter};
 use quorate_state::command::{SessionExpiry, SubscribeFilter};
 use quorate_state::control::History;
 use quorate_state::once::Once;
+use quorate_state::resource::{MessageClaim, Verdict};
 use quorate_state::{
     ConnId, DeliverySeq, Epoch, GroupId, Identity, LogIndex, Message, MessagePosition, NodeId, PublishTarget,
     SessionId, Will,
@@ -86,6 +87,13 @@ pub enum ClientRequest {
         /// Also frees the packet identifiers of all QoS 2 publishes that are not released.
         resets: bool,
     },
+    /// A publisher's worker is about to send a message. Answered as `Note`.
+    Claim {
+        /// Number of the publish on this connection.
+        number: PublishNumber,
+        /// The message.
+        claim: MessageClaim,
+    },
     /// PUBREL of a durable session. Answer: `Released`.
     Release {
         /// Packet identifier of the client's QoS 2 PUBLISH.
@@ -135,6 +143,7 @@ impl ClientRequest {
             ClientRequest::Subscribe { .. }
             | ClientRequest::Unsubscribe { .. }
             | ClientRequest::Recall { .. }
+            | ClientRequest::Claim { .. }
             | ClientRequest::Release { .. }
             | ClientRequest::Declined { .. }
             | ClientRequest::Received { .. }
@@ -291,6 +300,8 @@ pub enum PublishOutcome {
     Duplicate,
     /// Nothing: a message with this identifier was taken before.
     Repeated,
+    /// Judged the claim in it.
+    Claimed(Verdict),
     /// Refused it, for this reason.
     Rejected(ReasonCode),
 }

@@ -23,6 +23,7 @@ mod membership;
 pub mod metrics_text;
 pub mod operate;
 mod policy;
+mod publisher;
 pub mod queues;
 pub mod reload;
 pub mod retained;

@@ -501,6 +501,18 @@ pub const OPERATIONS_MAX: usize = 64;
 /// How long an operation waits for the cluster's decision.
 pub const OPERATION_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// How far an event's time may be ahead of the node's clock. Until that time has come, every later event would count as older.
+pub const EVENT_AHEAD_MAX: Duration = Duration::from_secs(60);
+
+/// Tests of the publisher's servers at once. Each is a process.
+pub const SERVER_TESTS_MAX: usize = 4;
+
+/// How long such a test may take.
+pub const SERVER_TEST_TIME_MAX: Duration = Duration::from_secs(20);
+
+/// How long a node remembers that a template has failed, unless the definitions change.
+pub const TEMPLATE_FAULT_KEPT: Duration = Duration::from_secs(15 * 60);
+
 /// How long a request to move leadership waits until the node leads nothing; less than clients wait for an answer.
 pub const TRANSFER_TIMEOUT: Duration = Duration::from_secs(4);
 

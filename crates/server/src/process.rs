@@ -1,4 +1,4 @@
-//! Facilities of the process: clock, exit codes, logging and the memory budget.
+//! Facilities of the process: clock, exit codes, logging, the memory budget and children.
 //!
 //! Owns: the settings that exist once per process. Does not: know the node.
 
@@ -6,3 +6,4 @@ pub mod clock;
 pub mod exit;
 pub mod logging;
 pub mod memory_budget;
+pub mod program;

@@ -14,6 +14,7 @@ use crate::ids::{
     StreamId, StreamSeq, Timestamp, WillId,
 };
 use crate::once::Once;
+use crate::resource::{MessageClaim, ResourceEvent};
 
 /// All that a leader put into one entry: the commands of several streams under one stamp.
 #[derive(Clone, PartialEq, Debug)]
@@ -430,6 +431,22 @@ pub enum Command {
         note: Text,
         /// Also frees the packet identifiers of all QoS 2 publishes that are not released.
         resets: bool,
+    },
+    /// Queues the messages of an event for a publisher. Answered with `Reply::Event`, or with `Reply::Rejected` if there is no room.
+    TakeEvent {
+        /// The event.
+        event: ResourceEvent,
+        /// Its messages, at least one.
+        messages: Vec<Message>,
+    },
+    /// A publisher's worker is about to send a message. Answered with `Reply::Claimed`.
+    ClaimMessage {
+        /// Session.
+        session: SessionId,
+        /// Epoch of the connection.
+        epoch: Epoch,
+        /// The message.
+        claim: MessageClaim,
     },
     // ---- share groups ----
     /// A session takes part in a share group from now on, or again, or differently; to the group's home partition.

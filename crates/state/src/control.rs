@@ -755,6 +755,8 @@ impl Apply for Control {
             | Command::AwaitFlow { .. }
             | Command::FlowSeeded { .. }
             | Command::FlowNote { .. }
+            | Command::TakeEvent { .. }
+            | Command::ClaimMessage { .. }
             | Command::Purge { .. }
             | Command::PurgeOffline { .. }
             | Command::PurgeOwned { .. }

@@ -14,7 +14,7 @@ use crate::flow::FlowKind;
 use crate::ids::{Owner, Timestamp};
 use crate::inflight::InflightMessage;
 use crate::joined_shares::{Origin, ShareNews};
-use crate::limits::{BRIDGE_WINDOW_MAX, DEFERRED_MESSAGES_MAX, INFLIGHT_MESSAGES_MAX};
+use crate::limits::{BRIDGE_WINDOW_MAX, DEFERRED_MESSAGES_MAX, INFLIGHT_MESSAGES_MAX, PUBLISHER_WINDOW_MAX};
 use crate::live::Live;
 use crate::queue::Queued;
 use crate::session::{DirtySessions, Session, dirty};
@@ -53,6 +53,7 @@ pub(crate) fn dropped(effects: &mut Vec<Effect>, reason: DropReason, count: u64)
 pub(crate) fn window_max(config: &PartitionConfig, session: &Session) -> u16 {
     let allowed = match session.flow_kind() {
         Some(FlowKind::Bridge { .. }) => BRIDGE_WINDOW_MAX,
+        Some(FlowKind::Publisher) => PUBLISHER_WINDOW_MAX,
         Some(FlowKind::Table) | None if session.positions => INFLIGHT_MESSAGES_MAX,
         Some(FlowKind::Table) | None => config.inflight_max,
     };
@@ -97,6 +98,12 @@ impl Delivery<'_> {
             }
         }
         true
+    }
+
+    /// Whether a flow has room for so many messages, with these bytes in all.
+    pub(crate) fn has_room_for_all(&self, session: &Session, count: u64, bytes: u32) -> bool {
+        let messages_max = queue_bound(self.config, session).0.min(self.config.queue_messages_max);
+        self.excess(session, messages_max.saturating_sub(count.saturating_sub(1)), bytes).is_none()
     }
 
     /// Takes a message that was just published. While retained messages enter the queue, it waits behind them.

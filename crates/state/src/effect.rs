@@ -10,6 +10,7 @@ use crate::ids::{
     BackupId, DeliverySeq, Epoch, GroupId, Incarnation, MessagePosition, MessageRef, NodeId, Owner,
     SessionId, ShareVersion, StreamId, StreamSeq,
 };
+use crate::resource::{EventOutcome, Verdict};
 
 /// Something to be done because an entry was applied.
 #[derive(Clone, PartialEq, Debug)]
@@ -206,6 +207,10 @@ pub enum Reply {
     },
     /// The destination is known to have applied the outbox up to here.
     OutboxApplied(StreamSeq),
+    /// What became of the event of a resource.
+    Event(EventOutcome),
+    /// Whether a publisher's worker may send the message that it has claimed.
+    Claimed(Verdict),
     /// PUBREL for a packet identifier that is not in use.
     NotFound,
     /// PUBREL of a message that is to be retained, which the partition of its topic is not known to have: the packet

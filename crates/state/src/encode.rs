@@ -18,6 +18,7 @@ use crate::ids::{
 };
 use crate::once::Once;
 use crate::reply::{expiry, owner, put_expiry, put_owner, put_subscribe_filter, subscribe_filter};
+use crate::resource::{MessageClaim, ResourceEvent};
 use crate::wire::{DecodeError, Reader, put_count, put_optional_u32, put_text, qos_bits, qos_of_bits};
 
 pub(crate) mod definitions;
@@ -77,6 +78,8 @@ pub(crate) mod tag {
     pub(crate) const FLOW_NOTE: u8 = 51;
     pub(crate) const PUBLISH_IDENTIFIED: u8 = 52;
     pub(crate) const ASK_OUTBOX: u8 = 53;
+    pub(crate) const TAKE_EVENT: u8 = 54;
+    pub(crate) const CLAIM_MESSAGE: u8 = 55;
 }
 
 const PUBLISH_STORE_RETAINED: u8 = 0b01;
@@ -260,6 +263,10 @@ pub(crate) enum CommandView<'a> {
         deliver: ShareDispatch,
         message: MessageView<'a>,
     },
+    TakeEvent {
+        event: ResourceEvent,
+        messages: Vec<MessageView<'a>>,
+    },
     Other(Command),
 }
 
@@ -307,6 +314,11 @@ impl<'a> CommandView<'a> {
             tag::SHARE_DELIVER => {
                 let deliver = ShareDispatch::read(&mut reader)?;
                 Ok(Self::ShareDeliver { deliver, message: MessageView::read(reader)? })
+            }
+            tag::TAKE_EVENT => {
+                let (event, messages) =
+                    (ResourceEvent::read(&mut reader)?, framed(&mut reader, MessageView::read)?);
+                reader.done().map(|()| Self::TakeEvent { event, messages })
             }
             _ => Command::read(start).map(Self::Other),
         }
@@ -375,6 +387,17 @@ fn enqueued<'a, M>(
     }
     reader.done()?;
     Ok(messages)
+}
+
+/// A list of messages, each behind its length.
+fn framed<'a, M>(
+    reader: &mut Reader<'a>,
+    message: impl Fn(Reader<'a>) -> Result<M, DecodeError>,
+) -> Result<Vec<M>, DecodeError> {
+    list(reader, |reader| {
+        let length = reader.length()?;
+        message(reader.window(length)?)
+    })
 }
 
 impl Command {
@@ -465,6 +488,19 @@ impl Command {
                 put_session(out, tag::FLOW_NOTE, *session, *epoch);
                 put_text(out, note.as_str());
                 out.put_u8(u8::from(*resets));
+            }
+            Self::TakeEvent { event, messages } => {
+                out.put_u8(tag::TAKE_EVENT);
+                event.encode(out);
+                put_count(out, messages.len());
+                for message in messages {
+                    put_count(out, message.encoded_len());
+                    message.encode(out);
+                }
+            }
+            Self::ClaimMessage { session, epoch, claim } => {
+                put_session(out, tag::CLAIM_MESSAGE, *session, *epoch);
+                claim.encode(out);
             }
             Self::SentAway { session, epoch } => put_session(out, tag::SENT_AWAY, *session, *epoch),
             Self::AwaitWills { session, epoch } => put_session(out, tag::AWAIT_WILLS, *session, *epoch),
@@ -719,6 +755,14 @@ impl Command {
             tag::FLOW_NOTE => {
                 let (session, epoch) = session_epoch(&mut reader)?;
                 Self::FlowNote { session, epoch, note: reader.text()?, resets: reader.flag()? }
+            }
+            tag::TAKE_EVENT => Self::TakeEvent {
+                event: ResourceEvent::read(&mut reader)?,
+                messages: framed(&mut reader, Message::read)?,
+            },
+            tag::CLAIM_MESSAGE => {
+                let (session, epoch) = session_epoch(&mut reader)?;
+                Self::ClaimMessage { session, epoch, claim: MessageClaim::read(&mut reader)? }
             }
             tag::SENT_AWAY => {
                 let (session, epoch) = session_epoch(&mut reader)?;

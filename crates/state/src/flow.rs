@@ -4,13 +4,14 @@
 //! Invariants: topics are covered only while the flow awaits retained messages.
 //! Limits: `FLOW_COVERED_TOPICS_MAX`. See: docs/decisions/0058-flow-sessions.md.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_codec::{QoS, Text, TopicFilter};
 
 use crate::ids::{LogIndex, MessagePosition};
 use crate::limits::FLOW_COVERED_TOPICS_MAX;
+use crate::resource::Mark;
 use crate::wire::{DecodeError, Reader, put_count, put_text};
 
 /// What the client identifier of a flow's session begins with. The flow's name follows.
@@ -49,6 +50,8 @@ pub enum FlowKind {
         /// Messages of QoS 2 keep that QoS.
         exactly_once: bool,
     },
+    /// As a bridge with QoS 2, but its messages are the events of resources.
+    Publisher,
 }
 
 /// How many messages may be queued or in flight for a flow, and what happens then.
@@ -77,6 +80,10 @@ pub(crate) struct Flow {
     pub(crate) note: Text,
     /// The checkpoint has another note.
     pub(crate) note_is_unsaved: bool,
+    /// Of a publisher: the resources that have had an event. Each has a record of its own.
+    pub(crate) resources: BTreeMap<u64, Mark>,
+    /// Those of them that have changed since the checkpoint.
+    pub(crate) unsaved_resources: BTreeSet<u64>,
 }
 
 impl Flow {
@@ -102,6 +109,11 @@ impl Flow {
 
     pub(crate) fn take_unsaved(&mut self) -> Vec<Box<str>> {
         std::mem::take(&mut self.unsaved)
+    }
+
+    pub(crate) fn change_mark(&mut self, resource: u64) -> &mut Mark {
+        self.unsaved_resources.insert(resource);
+        self.resources.entry(resource).or_default()
     }
 
     /// Stops awaiting retained messages. Returns the topics that were covered.
@@ -163,7 +175,7 @@ impl FlowKind {
     pub(crate) fn qos(self) -> QoS {
         match self {
             Self::Table | Self::Bridge { exactly_once: false } => QoS::AtLeastOnce,
-            Self::Bridge { exactly_once: true } => QoS::ExactlyOnce,
+            Self::Bridge { exactly_once: true } | Self::Publisher => QoS::ExactlyOnce,
         }
     }
 
@@ -176,6 +188,7 @@ impl FlowKind {
             Self::Table => 0,
             Self::Bridge { exactly_once: false } => 1,
             Self::Bridge { exactly_once: true } => 2,
+            Self::Publisher => 3,
         });
     }
 
@@ -185,6 +198,7 @@ impl FlowKind {
             0 => Ok(Self::Table),
             1 => Ok(Self::Bridge { exactly_once: false }),
             2 => Ok(Self::Bridge { exactly_once: true }),
+            3 => Ok(Self::Publisher),
             tag => Err(DecodeError::Tag { tag, at }),
         }
     }

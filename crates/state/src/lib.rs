@@ -22,6 +22,7 @@ pub mod limits;
 pub mod machine;
 pub mod once;
 pub mod partition;
+pub mod resource;
 pub mod topic_trie;
 
 mod deferred;

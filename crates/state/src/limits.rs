@@ -117,6 +117,15 @@ pub const FLOW_COVERED_TOPICS_MAX: usize = 2_000_000;
 /// Unacknowledged messages of a bridge. It may send this many again after a crash, and few remotes take more at once.
 pub const BRIDGE_WINDOW_MAX: u16 = 1_024;
 
+/// Unacknowledged messages of a publisher. Its worker holds them while the broker is away, for each of hundreds of servers.
+pub const PUBLISHER_WINDOW_MAX: u16 = 128;
+
+/// Resources that have ever had an event at one publisher, about 150 bytes each. The events of further ones are refused.
+pub const PUBLISHER_RESOURCES_MAX: usize = 100_000;
+
+/// Ids that a publisher remembers of a resource's events with the same time.
+pub const EVENT_IDS_MAX: usize = 8;
+
 /// Identifiers of messages that are taken only once, in all partitions together; one partition may hold all of them. Then new ones
 /// are refused (Quota exceeded). Under 20 bytes of memory each, on every replica: 2 GB.
 pub const ONCE_IDENTIFIERS_MAX: u64 = 100_000_000;

@@ -43,6 +43,7 @@ mod invariants;
 mod limits;
 mod publish;
 mod publish_once;
+mod resource;
 mod share;
 mod share_member;
 mod subscribe;
@@ -580,6 +581,9 @@ impl Partition {
             Command::FlowNote { session, epoch, note, resets } => {
                 self.set_flow_note(place, (session, epoch), &note, resets, effects);
             }
+            Command::ClaimMessage { session, epoch, claim } => {
+                self.claim_message(place, (session, epoch), claim, effects);
+            }
             Command::AskOutbox { to } => {
                 let (applied, _) = self.state.outboxes.span(to);
                 self.state.reply(place, Reply::OutboxApplied(applied), effects);
@@ -593,6 +597,7 @@ impl Partition {
             | Command::Acknowledge { .. }
             | Command::Receive { .. }
             | Command::Enqueue { .. }
+            | Command::TakeEvent { .. }
             | Command::ShareDeliver { .. } => {
                 unreachable!("read as a view of its own")
             }
@@ -673,6 +678,9 @@ impl Apply for Partition {
             }
             Ok(CommandView::Enqueue { session, epoch, messages }) => {
                 self.enqueue(place, (session, epoch), &messages, effects);
+            }
+            Ok(CommandView::TakeEvent { event, messages }) => {
+                self.take_event(place, &event, &messages, effects)
             }
             Ok(CommandView::ShareDeliver { deliver, message }) => {
                 self.share_deliver(place, deliver, &message, effects);

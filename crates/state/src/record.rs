@@ -95,6 +95,8 @@ pub(crate) mod kind {
     pub(crate) const FLOW_NOTE: u8 = 53;
     /// End, block number: hashes of the identifiers of messages that are taken only once.
     pub(crate) const TAKEN: u8 = 54;
+    /// Session, resource: how far the events of a resource have come at a publisher.
+    pub(crate) const RESOURCE: u8 = 55;
 }
 
 /// Builds a key.

@@ -12,6 +12,7 @@ use crate::ids::{
     ConnId, DeliverySeq, Epoch, GroupId, Incarnation, MessagePosition, NodeId, Owner, SessionId,
     ShareVersion, StreamSeq,
 };
+use crate::resource::{EventOutcome, Verdict};
 use crate::wire::{
     DecodeError, Reader, options_byte, own_filter, own_text, put_count, put_optional_u32, put_text,
 };
@@ -34,6 +35,8 @@ const CONNECTED_OWING: u8 = 13;
 const OF_FLOW: u8 = 14;
 const IDENTIFIED: u8 = 15;
 const OUTBOX_APPLIED: u8 = 16;
+const EVENT: u8 = 17;
+const CLAIMED: u8 = 18;
 
 impl Reply {
     /// Writes the reply; its length is not written.
@@ -101,6 +104,8 @@ impl Reply {
                 out.put_u8(OUTBOX_APPLIED);
                 out.put_u64_le(seq.0);
             }
+            Self::Event(outcome) => out.put_slice(&[EVENT, *outcome as u8]),
+            Self::Claimed(verdict) => out.put_slice(&[CLAIMED, *verdict as u8]),
             Self::Fenced => out.put_u8(FENCED),
             Self::Duplicate => out.put_u8(DUPLICATE),
             Self::NotFound => out.put_u8(NOT_FOUND),
@@ -171,6 +176,8 @@ impl Reply {
                 Ok(Self::Identified { repeated, retained })
             }
             OUTBOX_APPLIED => Ok(Self::OutboxApplied(StreamSeq(reader.u64()?))),
+            EVENT => Ok(Self::Event(EventOutcome::read(reader)?)),
+            CLAIMED => Ok(Self::Claimed(Verdict::read(reader)?)),
             FENCED => Ok(Self::Fenced),
             DUPLICATE => Ok(Self::Duplicate),
             NOT_FOUND => Ok(Self::NotFound),

@@ -902,3 +902,43 @@ fn identifiers_of_messages_are_written_and_restore() {
         partition.hash()
     );
 }
+
+#[test]
+fn events_of_resources_are_written_and_restore() {
+    use quorate_state::MessagePosition;
+    use quorate_state::flow::{FlowKind, FlowSession, FlowTerms};
+    use quorate_state::resource::{EventOutcome, MessageClaim, ResourceEvent, Verdict};
+
+    let client_id = text("flow/server-1");
+    let terms = Some(FlowTerms { kind: FlowKind::Publisher, ..FlowTerms::default() });
+    let session = FlowSession { client_id: client_id.clone(), terms };
+    let event =
+        ResourceEvent { client_id, resource: 7, at_ms: 8, id: Some(9), is_forced: false, replaces: true };
+    let position = MessagePosition { index: LogIndex(1), offset: 2 };
+    let claim = MessageClaim { resource: 7, position, is_replaceable: true };
+    let commands = vec![
+        Command::SetFlow(Box::new(session)),
+        Command::TakeEvent { event, messages: vec![plain_message(), full_message()] },
+        Command::ClaimMessage { session: SessionId(1), epoch: Epoch(1), claim },
+    ];
+    let mut written = Vec::new();
+    for command in &commands {
+        let mut out = bytes::BytesMut::new();
+        command.encode(&mut out);
+        written.push(hex(&out));
+        assert_eq!(Command::decode(&mut out.freeze()).as_ref(), Ok(command));
+    }
+    for reply in [Reply::Event(EventOutcome::Outdated), Reply::Claimed(Verdict::Followed)] {
+        let mut out = bytes::BytesMut::new();
+        reply.encode(&mut out);
+        written.push(hex(&out));
+        assert_eq!(Reply::decode(&out.freeze()), Ok(reply));
+    }
+    let mut partition = Partition::new(PartitionConfig::new(GroupId(3)));
+    let (stream, first, confirmed) = (StreamId::Node(NodeId(2), Incarnation(5)), StreamSeq(1), StreamSeq(0));
+    let segments = vec![Segment { stream, first, confirmed, commands }];
+    let entry = Batch { stamp: Timestamp(5_000), segments, leader: vec![] }.encode();
+    partition.apply(LogIndex(1), &entry, &mut Vec::new());
+    written.extend(records(partition.records().filter(|(key, _)| key[0] == 55)));
+    check("events-3.hex", include_str!("golden/events-3.hex"), &written);
+}

@@ -252,6 +252,16 @@ impl Cluster {
         self.start_node(place, Command::new(program))
     }
 
+    /// As [`Cluster::restart`], with these variables in its environment.
+    ///
+    /// # Errors
+    /// When it does not start.
+    pub fn restart_in(&mut self, place: usize, variables: &[(&str, &str)]) -> Result<()> {
+        let mut command = Command::new(binary()?);
+        command.envs(variables.iter().copied());
+        self.start_node(place, command)
+    }
+
     fn start_node(&mut self, place: usize, mut command: Command) -> Result<()> {
         let log = std::fs::File::options().append(true).open(self.dir.with_extension("log"))?;
         let child = command

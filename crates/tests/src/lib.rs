@@ -24,6 +24,7 @@ pub mod line;
 pub mod load;
 pub mod message;
 pub mod mosquitto;
+pub mod publisher;
 pub mod raw;
 pub mod relay;
 mod serve;

@@ -28,6 +28,9 @@ pub struct Relay {
 struct Shared {
     /// Bytes in a second in each direction of a connection; 0 for no limit.
     rate: AtomicU64,
+    /// The port that it relays to, and the milliseconds for which each piece from there is kept back.
+    to: u16,
+    delay_ms: AtomicU64,
     over: AtomicBool,
     /// How often all connections were cut.
     cuts: AtomicU64,
@@ -52,6 +55,8 @@ impl Relay {
         let port = listener.local_addr()?.port();
         let shared = Arc::new(Shared {
             rate: AtomicU64::new(0),
+            to,
+            delay_ms: AtomicU64::new(0),
             over: AtomicBool::new(false),
             cuts: AtomicU64::new(0),
             held: AtomicU32::new(NOBODY),
@@ -97,6 +102,11 @@ impl Relay {
     /// What was held goes on.
     pub fn release(&self) {
         self.shared.held.store(NOBODY, Ordering::SeqCst);
+    }
+
+    /// From now on each piece of an answer is this much later.
+    pub fn delay_answers(&self, milliseconds: u64) {
+        self.shared.delay_ms.store(milliseconds, Ordering::Relaxed);
     }
 
     /// From now on so many bytes go through in a second, in each direction of a connection; 0 for no limit.
@@ -167,6 +177,7 @@ fn wait_released(shared: &Shared, dialler: &Dialler, free_of: &mut u32) {
 fn carry(mut from: &TcpStream, mut to: &TcpStream, shared: &Shared, dialler: &Dialler) {
     let (mut piece, mut free_of) = ([0; PIECE_BYTES], NOBODY);
     let cuts = shared.cuts.load(Ordering::Relaxed);
+    let is_answer = from.peer_addr().is_ok_and(|peer| peer.port() == shared.to);
     while !shared.over.load(Ordering::Relaxed) && shared.cuts.load(Ordering::Relaxed) == cuts {
         let count = match from.read(&mut piece) {
             Ok(0) => break,
@@ -176,21 +187,22 @@ fn carry(mut from: &TcpStream, mut to: &TcpStream, shared: &Shared, dialler: &Di
         };
         let Some(part) = piece.get(..count) else { break };
         wait_released(shared, dialler, &mut free_of);
+        if is_answer {
+            rest(Duration::from_millis(shared.delay_ms.load(Ordering::Relaxed)));
+        }
         if to.write_all(part).is_err() {
             break;
         }
         let rate = shared.rate.load(Ordering::Relaxed);
-        if rate > 0 {
-            rest(count, rate);
+        if let Some(micros) = (count as u64).saturating_mul(1_000_000).checked_div(rate) {
+            rest(Duration::from_micros(micros));
         }
     }
     let _ = from.shutdown(Shutdown::Both);
     let _ = to.shutdown(Shutdown::Both);
 }
 
-/// What so many bytes take at a rate.
 #[allow(clippy::disallowed_methods)]
-fn rest(bytes: usize, rate: u64) {
-    let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
-    thread::sleep(Duration::from_micros(bytes.saturating_mul(1_000_000) / rate));
+fn rest(time: Duration) {
+    thread::sleep(time);
 }

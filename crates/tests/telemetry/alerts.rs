@@ -9,7 +9,10 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
-use quorate_tests::{Cluster, raw, wait_for};
+use quorate_tests::access::Administer;
+use quorate_tests::mosquitto::Mosquitto;
+use quorate_tests::{Cluster, publisher, raw, wait_for};
+use serde_json::Value;
 
 use crate::flows;
 use crate::monitoring::{Monitoring, Target, alerts_of};
@@ -40,6 +43,11 @@ const FLOWS_FULL: [&str; 6] = [
     "QuorateFlowDropping",
     "QuorateFlowRefusing",
 ];
+
+/// Alerts of the seventh: the publisher's server is away, and then refuses a message.
+const SERVER_AWAY: [&str; 3] =
+    ["QuoratePublisherDisconnected", "QuoratePublisherConnectsFailing", "QuoratePublisherQueueOld"];
+const SERVER_REFUSES: [&str; 2] = ["QuoratePublisherPublishesFailing", "QuoratePublisherEventOverdue"];
 
 /// The alert of two versions, which takes a node of another one.
 const VERSIONS_MIXED: &str = "QuorateVersionsMixed";
@@ -139,6 +147,8 @@ pub fn run(rules: &Path) -> Result<()> {
         .chain(&RESTARTS)
         .chain(&STANDS_STILL)
         .chain(&FLOWS_FULL)
+        .chain(&SERVER_AWAY)
+        .chain(&SERVER_REFUSES)
         .chain(&REPLAYED)
         .copied()
         .collect();
@@ -161,6 +171,7 @@ pub fn run(rules: &Path) -> Result<()> {
     restarts(&monitoring, &mut cluster)?;
     stands_still(&monitoring, &cluster)?;
     flows_full(&monitoring, &cluster)?;
+    server_fails(&monitoring, &cluster)?;
     ensure!(!monitoring.told().iter().any(|(_, name, _)| name.contains("broken")), "{:?}", monitoring.told());
     drop(monitoring);
     drop(cluster);
@@ -276,6 +287,28 @@ fn flows_full(monitoring: &Monitoring, cluster: &Cluster) -> Result<()> {
     flows::remove(cluster)?;
     monitoring.wait_told(&FLOWS_FULL, "resolved")?;
     phase("flows that write nothing", &FLOWS_FULL);
+    Ok(())
+}
+
+fn server_fails(monitoring: &Monitoring, cluster: &Cluster) -> Result<()> {
+    let mut broker = Mosquitto::new("telemetry-alerts")?.context("install mosquitto")?;
+    let server = publisher::add_server(cluster, broker.port(), &Value::Null)?;
+    cluster.demand("PUT /resources/1/mqtt", &publisher::switch(server, &Value::Null))?;
+    publisher::post(cluster, 0, 1, &publisher::event(0))?;
+    monitoring.wait_told(&SERVER_AWAY, "firing")?;
+    broker.configure("message_size_limit 1")?;
+    broker.restart()?;
+    monitoring.wait_told(&SERVER_REFUSES, "firing")?;
+    for place in 0..cluster.nodes.len() {
+        check_format(&cluster.get(place, "/metrics")?.1)?;
+    }
+    broker.stop()?;
+    broker.configure("")?;
+    broker.restart()?;
+    monitoring.wait_told(&SERVER_AWAY, "resolved")?;
+    monitoring.wait_told(&SERVER_REFUSES, "resolved")?;
+    phase("the publisher's server is away", &SERVER_AWAY);
+    phase("it refuses a message", &SERVER_REFUSES);
     Ok(())
 }
 

@@ -39,7 +39,7 @@ pub fn alerts_of(rules: &str) -> Vec<String> {
     rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ").map(str::to_owned)).collect()
 }
 
-/// The rules with times that a test can wait for: seconds for minutes and hours, in `for`, ranges and offsets.
+/// The rules with times that a test can wait for: seconds for minutes and hours, in `for`, ranges, offsets and ages.
 pub fn shortened(rules: &str) -> String {
     let times = [
         ("[5m]", "[5s]"),
@@ -47,6 +47,7 @@ pub fn shortened(rules: &str) -> String {
         ("[30m]", "[45s]"),
         ("[1h]", "[8s]"),
         ("offset 1h", "offset 8s"),
+        ("lag_seconds) > 900", "lag_seconds) > 5"),
     ];
     let lines = rules.lines().map(|line| match line.trim_start().starts_with("for: ") {
         true => "        for: 1s".to_owned(),

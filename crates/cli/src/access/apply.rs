@@ -13,7 +13,8 @@ use crate::exit::{Failure, Outcome};
 use crate::operator::{AdminArgs, ConfirmArgs};
 
 /// Kinds that `--prune` leaves alone: losing the mode would open the cluster, and losing a token would lock its holder out.
-const NEVER_PRUNED: [&str; 2] = ["policy", "token"];
+/// Resources belong to the access system, which saves them itself.
+const NEVER_PRUNED: [&str; 3] = ["policy", "token", "resource"];
 
 /// Flags of `quorate apply`.
 #[derive(Args, Debug)]

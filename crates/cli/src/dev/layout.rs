@@ -26,6 +26,8 @@ const PEER_ABOVE_MQTT: u16 = 10_000;
 pub const LOG_FILE: &str = "quorate.log";
 /// Name of the data directory in a node's directory.
 pub const DATA_DIR: &str = "data";
+/// Name of the file with the key for stored passwords, which all nodes share.
+pub const KEY_FILE: &str = "secrets.key";
 /// Partitions of a development cluster.
 const PARTITIONS: u16 = 16;
 
@@ -154,6 +156,7 @@ pub fn config_text(plans: &[NodePlan], node: &NodePlan) -> String {
         }
         text.push_str(&format!("]\npartitions = {PARTITIONS}\n"));
     }
+    text.push_str(&format!("\n[secrets]\nkey_file = \"../{KEY_FILE}\"\n"));
     text.push_str("\n[log]\nformat = \"text\"\n");
     text
 }

@@ -122,6 +122,7 @@ fn prepare(args: &DevArgs) -> Outcome<Vec<layout::NodePlan>> {
         Failure::new(Exit::Usage, error.context(format!("cannot reuse {}", args.dir.display())))
             .hint("repeat the flags it was created with, choose another --dir, or start over with --fresh")
     })?;
+    secure::ensure_key(&args.dir.join(layout::KEY_FILE))?;
     if plans.len() > 1 {
         let names: Vec<String> = plans.iter().map(|plan| plan.name.clone()).collect();
         cert::ensure(&args.dir.join("tls"), &names)?;

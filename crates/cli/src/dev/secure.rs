@@ -1,6 +1,6 @@
 //! `quorate dev --secure`: an administrator's token, a role, a user and the mode `enforce`.
 //!
-//! Owns: the two files with their secrets. Does not: use anything but the admin API that an operator would use.
+//! Owns: the files with the secrets. Does not: use anything but the admin API that an operator would use.
 //! Invariants: each step is skipped if its result exists, so a second start keeps the secrets and any changed rules. Only the
 //! files' owner can read them.
 
@@ -10,9 +10,11 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use data_encoding::HEXLOWER;
 use quorate_api::definitions::{DefinitionsChange, Mode, SETTINGS};
 use quorate_api::tokens::{AdminRole, NewToken, TokenRequest};
 use quorate_api::users::{Rotated, Rotation, Secret};
+use quorate_server::access::logins::random;
 use serde::Serialize;
 use serde_json::json;
 
@@ -87,6 +89,11 @@ impl Secrets {
         }
         Ok(())
     }
+}
+
+/// Makes the key for stored passwords, unless the file exists.
+pub fn ensure_key(file: &Path) -> anyhow::Result<()> {
+    if file.exists() { Ok(()) } else { write(file, &HEXLOWER.encode(&random::<32>())) }
 }
 
 fn write(file: &Path, secret: &str) -> anyhow::Result<()> {

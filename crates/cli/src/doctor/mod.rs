@@ -13,7 +13,9 @@ mod cluster;
 mod configuration;
 mod data_directory;
 mod finding;
+mod flow;
 mod host;
+mod key_file;
 mod peers;
 mod ports;
 mod process;
@@ -55,6 +57,9 @@ pub struct DoctorArgs {
     /// The node's admin address [default: from the configuration]
     #[arg(long, value_name = "URL")]
     admin: Option<String>,
+    /// Instead, ask the cluster why this flow is held up; works from any machine
+    #[arg(long, value_name = "NAME")]
+    flow: Option<String>,
     /// Output format
     #[arg(long, value_enum, default_value_t)]
     output: Output,
@@ -78,7 +83,10 @@ struct Report {
 
 /// Runs the command.
 pub async fn run(args: DoctorArgs) -> Outcome {
-    let report = examine(&args, &ThisHost).await;
+    let report = match &args.flow {
+        Some(name) => examine_flow(&args, name).await?,
+        None => examine(&args, &ThisHost).await,
+    };
     match args.output {
         Output::Json => output::print_json(&report)?,
         Output::Text => {
@@ -89,6 +97,16 @@ pub async fn run(args: DoctorArgs) -> Outcome {
         }
     }
     if report.errors > 0 { Err(Failure::silent(Exit::Findings)) } else { Ok(()) }
+}
+
+async fn examine_flow(args: &DoctorArgs, name: &str) -> Outcome<Report> {
+    let config = match configuration::gather(args.config.as_deref()) {
+        Ok(config) => config,
+        Err(errors) => return Ok(Report::of(None, configuration::check(&errors), Vec::new())),
+    };
+    let admin = args.admin.clone().unwrap_or_else(|| cluster::url_of(&config.admin));
+    let _is_said_by_the_answer = http::use_token_file(config.admin.token_file);
+    Ok(Report::of(None, flow::check(&crate::flow::cluster::status(&admin, name).await?), Vec::new()))
 }
 
 async fn examine(args: &DoctorArgs, host: &dyn Host) -> Report {
@@ -128,6 +146,7 @@ async fn examine(args: &DoctorArgs, host: &dyn Host) -> Report {
     findings.extend(peers::check(&peers, &own_file, running.is_some() || told.answers()));
     findings.extend(cluster::check(&told));
     findings.extend(token_file.iter().flat_map(token_file::check));
+    findings.extend(config.secrets.key_file.as_deref().and_then(key_file::check));
     let clocks = told.others.iter().filter_map(|other| other.clock.clone()).collect();
     findings.extend(clock::check(&clock::gather(begun, clocks)));
     let skipped = left_out(&told);

@@ -195,6 +195,7 @@ impl Patient {
             tokio::spawn(accept_peers(listen(self.peer.port).await, PeerTls::load(&settings).unwrap()));
         }
         let args = DoctorArgs {
+            flow: None,
             config: Some(self.dir.path().join("quorate.toml")),
             admin: None,
             output: Output::Json,

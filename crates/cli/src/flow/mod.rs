@@ -8,7 +8,7 @@
 mod adopt;
 mod archive;
 mod check;
-mod cluster;
+pub mod cluster;
 mod database;
 mod dead;
 mod files;
@@ -16,6 +16,7 @@ mod import;
 mod letters;
 mod list;
 mod pause;
+mod probe;
 mod remove;
 mod replay;
 mod run;
@@ -68,12 +69,15 @@ enum Action {
     Import(import::ImportArgs),
     /// Run workers of flows that the nodes do not run themselves
     Run(Box<run::RunArgs>),
+    /// Log in at the server of a publisher, for a node
+    #[command(hide = true)]
+    Probe(probe::ProbeArgs),
 }
 
 impl FlowArgs {
     /// Whether the command asks no admin listener.
     pub fn is_tokenless(&self) -> bool {
-        matches!(&self.action, Action::Import(_) | Action::Run(_) | Action::Tables(_))
+        matches!(&self.action, Action::Import(_) | Action::Probe(_) | Action::Run(_) | Action::Tables(_))
             || matches!(&self.action, Action::Check(args) if args.has_only_files())
     }
 }
@@ -104,5 +108,6 @@ async fn act(action: Action) -> Outcome {
         Action::Remove(args) => remove::run(args).await,
         Action::Import(args) => import::run(&args),
         Action::Run(args) => run::run(*args).await,
+        Action::Probe(args) => probe::run(args).await,
     }
 }

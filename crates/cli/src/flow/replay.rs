@@ -21,7 +21,7 @@ use quorate_flow::writer::{Session, Stop, Writer};
 use serde::Serialize;
 use tokio::time::{Instant, sleep_until};
 
-use self::topics::{Broker, BrokerArgs};
+use self::topics::{Broker, BrokerArgs, Way};
 use super::archive::{Archived, Part, SpanArgs, failure};
 use super::database;
 use crate::access::store::counted;
@@ -37,7 +37,7 @@ const PORTIONS_PER_S: u32 = 10;
 #[derive(Args, Debug)]
 #[command(after_help = "\
 A replay that was interrupted continues when you repeat the command with the same --from, --to, --filter, --into and --label. It then \
-writes no row twice; into topics it repeats at most one object. It does not look at the rows that a table has already, so delete \
+writes no row twice; into topics or a remote it repeats at most one object. It does not look at the rows that a table has already, so delete \
 those of the span first, unless the flow has a `key`.")]
 pub struct ReplayArgs {
     /// Name of the flow
@@ -47,8 +47,8 @@ pub struct ReplayArgs {
     /// Only messages whose topic matches; may be repeated
     #[arg(long = "filter", value_name = "FILTER", value_parser = topic_filter)]
     filters: Vec<TopicFilter>,
-    /// table for the flow's own, table:NAME for another in its schema, topics, or topics:PREFIX
-    #[arg(long, value_name = "TARGET", default_value = "table", value_parser = target)]
+    /// target for the flow's own table or remote, table:NAME for another table in its schema, topics, or topics:PREFIX
+    #[arg(long, value_name = "TARGET", default_value = "target", value_parser = target)]
     into: Target,
     /// At most so many messages per second
     #[arg(long, value_name = "NUMBER")]
@@ -72,7 +72,9 @@ pub struct ReplayArgs {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Target {
-    Table(Option<String>),
+    /// The flow's table or remote.
+    Own,
+    Table(String),
     Topics(String),
 }
 
@@ -100,8 +102,11 @@ struct Replay<'a> {
 pub async fn run(args: ReplayArgs) -> Outcome {
     let (span, archived) = (args.span.span()?, Archived::open(&args.admin.admin, &args.name).await?);
     let (table, whither) = match &args.into {
-        Target::Table(name) => {
-            let table = table_of(&archived, name.as_deref())?;
+        Target::Own if archived.flow.bridge().is_some() => {
+            (None, format!("its remote {}", archived.status.target))
+        }
+        Target::Own | Target::Table(_) => {
+            let table = table_of(&archived, &args.into)?;
             let whither = format!("the table {}", database::table_name(&table));
             (Some(table), whither)
         }
@@ -121,7 +126,8 @@ pub async fn run(args: ReplayArgs) -> Outcome {
             (Some(table), _) if !args.dry_run => {
                 replay.fill_table(part, table, archived.status.partition).await?
             }
-            (_, Target::Topics(prefix)) if !args.dry_run => replay.publish(part, prefix).await?,
+            (_, Target::Topics(prefix)) if !args.dry_run => replay.publish(part, Way::Prefix(prefix)).await?,
+            (None, Target::Own) if !args.dry_run => replay.publish(part, Way::Bridge(&args.name)).await?,
             _ => replay.count(part).await?,
         }
     }
@@ -163,7 +169,7 @@ impl Replay<'_> {
     }
 
     /// The replay has a bookmark in the archive, which it moves when the broker has acknowledged an object.
-    async fn publish(&mut self, part: Part, prefix: &str) -> Outcome {
+    async fn publish(&mut self, part: Part, way: Way<'_>) -> Outcome {
         let (name, mut broker) = (self.name(&part), Broker::connect(&self.args.broker).await?);
         let bookmark = part.shelf.bookmark(&name).await.map_err(failure)?;
         part.shelf.set_bookmark(&name, bookmark).await.map_err(failure)?;
@@ -171,14 +177,14 @@ impl Replay<'_> {
         let mut reader = Reader::open(part.shelf.clone(), self.span, part.shared).await.map_err(failure)?;
         reader.skip_to(bookmark);
         while let Some((header, mut messages)) = self.next(&mut reader).await? {
-            // A bridge also archives the dead letters that are handed back to it.
+            // A bridge also archives what is handed back to it: dead letters, and replays.
             messages.retain(|message| !message.topic.is_dollar());
             if messages.is_empty() {
                 continue;
             }
             self.counts.messages += messages.len() as u64;
             while !messages.is_empty() {
-                broker.publish(self.portion(&mut messages).await, prefix).await?;
+                broker.publish(self.portion(&mut messages).await, way).await?;
             }
             part.shelf.set_bookmark(&name, header.number + 1).await.map_err(failure)?;
         }
@@ -228,7 +234,8 @@ impl Replay<'_> {
         let mut filters: Vec<&str> = filters.iter().map(TopicFilter::as_str).collect();
         filters.sort_unstable();
         let into = match into {
-            Target::Table(name) => ("table", name.as_deref()),
+            Target::Own => ("target", None),
+            Target::Table(name) => ("table", Some(name.as_str())),
             Target::Topics(prefix) => ("topics", Some(prefix.as_str())),
         };
         let [from, to] = [self.span.from, self.span.to].map(|bound| bound.map(|bound| bound.to_string()));
@@ -255,13 +262,15 @@ impl Counts {
     }
 }
 
-fn table_of(archived: &Archived, name: Option<&str>) -> Outcome<TableFlow> {
+fn table_of(archived: &Archived, into: &Target) -> Outcome<TableFlow> {
     let Work::Table(table) = &archived.flow.work else {
         return Err(Failure::usage(format!("flow {} has no table", archived.flow.name))
             .hint("add --into topics:PREFIX"));
     };
     let mut table = TableFlow::clone(table);
-    table.target.table = name.map_or(table.target.table, str::to_owned);
+    if let Target::Table(name) = into {
+        table.target.table.clone_from(name);
+    }
     Ok(table)
 }
 
@@ -276,14 +285,15 @@ fn stopped(stop: Stop) -> Failure {
 
 fn target(text: &str) -> Result<Target, &'static str> {
     match text.split_once(':').map_or((text, None), |(kind, rest)| (kind, Some(rest))) {
-        ("table", Some("")) => Err("the table's name is missing"),
-        ("table", name) => Ok(Target::Table(name.map(str::to_owned))),
+        ("target", None) => Ok(Target::Own),
+        ("table", None | Some("")) => Err("the table's name is missing"),
+        ("table", Some(name)) => Ok(Target::Table(name.to_owned())),
         ("topics", Some(prefix))
             if prefix.starts_with('$') || prefix.contains(['+', '#']) || !prefix.ends_with('/') =>
         {
             Err("a prefix ends with /, has no wildcards, and does not begin with $")
         }
         ("topics", prefix) => Ok(Target::Topics(prefix.unwrap_or_default().to_owned())),
-        _ => Err("expected table, table:NAME, topics or topics:PREFIX"),
+        _ => Err("expected target, table:NAME, topics or topics:PREFIX"),
     }
 }

@@ -85,7 +85,12 @@ pub struct RunArgs {
 /// Runs the command until it is stopped or refused.
 pub async fn run(args: RunArgs) -> Outcome {
     let settings = settings(&args)?;
-    let log = LogLevel::start(&LogSettings { format: args.log_format, level: args.log_level.clone() });
+    // The access system's name for a log line at each step of an event.
+    let debugs = std::env::var("DEBUG_MODE")
+        .is_ok_and(|value| ["true", "1"].contains(&value.trim().to_ascii_lowercase().as_str()));
+    let level =
+        format!("{}{}", args.log_level, if debugs { ",quorate_flow::bridge::lanes=debug" } else { "" });
+    let log = LogLevel::start(&LogSettings { format: args.log_format, level });
     LocalSet::new().run_until(work(Rc::new(Process::new(settings)), &args, &log)).await
 }
 

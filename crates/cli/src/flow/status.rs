@@ -158,6 +158,7 @@ fn of_counts(status: &FlowStatus) -> Vec<Line> {
         repeated,
         qos0_written,
         qos0_dropped,
+        ..
     } = status.counts;
     let (rows, dead) = (counted(rows, "row"), counted(dead, "dead letter"));
     let [sent, received, looped, left_out, repeated] =

@@ -72,3 +72,21 @@ pub const MQTT_UNREAD_MAX: Duration = Duration::from_secs(10);
 
 /// Messages with which an object of a bridge's archive is written without waiting for more: half of the session's window.
 pub const OBJECT_MESSAGES: usize = 512;
+
+/// The shortest pause between two attempts of a publisher. A machine is waiting.
+pub const PUBLISHER_PAUSE_MIN: Duration = Duration::from_millis(100);
+
+/// The longest.
+pub const PUBLISHER_PAUSE_MAX: Duration = Duration::from_secs(5);
+
+/// The shortest pause before a refused event is sent again. Each try is a commit.
+pub const RETRY_DELAY_MIN: Duration = Duration::from_millis(10);
+
+/// How long a new connection is left to the events that were not refused.
+pub const RETRY_AFTER_CONNECT: Duration = Duration::from_secs(1);
+
+/// Retries that take longer than this in all are a fault: the alert on old messages would fire before one is given up.
+pub const RETRIES_TIME_MAX: Duration = Duration::from_secs(15 * 60);
+
+/// How long a name may take to resolve, when a failed attempt is examined.
+pub const LOOKUP_WAIT_MAX: Duration = Duration::from_secs(2);

@@ -6,6 +6,7 @@
 //! Limits: `MQTT_UNREAD_MAX`. See: docs/decisions/0059-bridges.md.
 
 mod bag;
+mod cause;
 mod cloud;
 mod echoes;
 mod exchange;
@@ -15,10 +16,12 @@ mod schedule;
 mod signature;
 mod subscriptions;
 
+use quorate_api::flows::Cause;
 use quorate_client::{ClientError, Connection, disconnect_packet, unique};
-use quorate_codec::{ConnAck, Packet, ReasonCode};
+use quorate_codec::{ConnAck, Packet, ProtocolVersion, ReasonCode};
 use tokio::time::{Instant, timeout};
 
+pub use self::cause::Failure;
 use self::echoes::Echoes;
 use self::exchange::{Exchange, Suspicion};
 use self::login::{Login, setback};
@@ -45,8 +48,25 @@ pub struct Remote<'a> {
     echoes: Echoes,
 }
 
-/// Logs in under a client identifier of its own, which leaves the bridge's session alone.
-pub async fn check(flow: &str, bridge: &MqttBridge) -> Result<String, Setback> {
+/// Logs in under a client identifier of its own, which leaves the bridge's session alone. Returns what it found.
+///
+/// # Errors
+/// Why the worker would fail.
+pub async fn check(flow: &str, bridge: &MqttBridge) -> Result<String, Failure> {
+    let checked = check_version(flow, bridge).await;
+    match older(bridge, checked.as_ref().err()) {
+        Some(older) => check_version(flow, &older).await,
+        None => checked,
+    }
+}
+
+/// The same publisher with MQTT 3.1.1, if it has failed for its version and may choose another.
+fn older(bridge: &MqttBridge, failure: Option<&Failure>) -> Option<MqttBridge> {
+    (failure?.is_of_version && bridge.publisher.as_ref()?.falls_back)
+        .then(|| MqttBridge { version: ProtocolVersion::V311, ..bridge.clone() })
+}
+
+async fn check_version(flow: &str, bridge: &MqttBridge) -> Result<String, Failure> {
     let client_id =
         format!("{}-check-{:04x}", bridge.client_id.as_deref().unwrap_or(flow), unique() % 0x1_0000);
     let mut found = Vec::new();
@@ -61,7 +81,7 @@ pub async fn check(flow: &str, bridge: &MqttBridge) -> Result<String, Setback> {
             ));
             continue;
         }
-        let (connection, connack) = login.connect(dialled).await.map_err(|error| login.setback(&error))?;
+        let (connection, connack) = login.connect(dialled).await.map_err(|error| login.failure(&error))?;
         let _ = connection.close(disconnect_packet(ReasonCode::NORMAL_DISCONNECTION)).await;
         found.push(format!("{address} takes the login, and {}", exchange::Bounds::of(bridge, &connack)));
     }
@@ -87,11 +107,12 @@ impl<'a> Remote<'a> {
     /// Connects. Returns the packets that bring the remote's subscriptions up to date.
     async fn open(
         &mut self,
+        bridge: &MqttBridge,
         address: &Endpoint,
         wanted: &Subscriptions,
         port: &Port<'_>,
-    ) -> Result<(Connection, ConnAck, Vec<Packet>), Setback> {
-        let login = Login::prepare(self.bridge, address, &self.client_id).await?;
+    ) -> Result<(Connection, ConnAck, Vec<Packet>), Failure> {
+        let login = Login::prepare(bridge, address, &self.client_id).await?;
         let dialled = login.dial().await?;
         let before = self.noted.clone();
         // If CONNECT makes a new session and this process dies, its successor must not take that session for subscribed.
@@ -104,10 +125,10 @@ impl<'a> Remote<'a> {
                 if matches!(error, ClientError::Refused { .. }) && self.noted != before {
                     self.note(before, false, port).await;
                 }
-                return Err(login.setback(&error));
+                return Err(login.failure(&error));
             }
         };
-        let change = before.change_to(wanted, connack.session_present, self.bridge.version);
+        let change = before.change_to(wanted, connack.session_present, bridge.version);
         self.note(change.during, change.resets, port).await;
         Ok((connection, connack, change.packets))
     }
@@ -118,12 +139,17 @@ impl<'a> Remote<'a> {
     }
 
     /// Returns `None` if the connection has ended only so that its login is renewed.
-    async fn attempt(&mut self, address: &Endpoint, port: &Port<'_>) -> Result<Option<Setback>, Setback> {
-        let schedule = Schedule::new(self.bridge.profile.as_ref(), address, Instant::now());
-        let wanted = Subscriptions::of(self.bridge, &self.client_id, address, self.bridge.qos_max());
-        let (mut connection, connack, requests) = self.open(address, &wanted, port).await?;
+    async fn attempt(
+        &mut self,
+        bridge: &MqttBridge,
+        address: &Endpoint,
+        port: &Port<'_>,
+    ) -> Result<Option<Failure>, Failure> {
+        let schedule = Schedule::new(bridge.profile.as_ref(), address, Instant::now());
+        let wanted = Subscriptions::of(bridge, &self.client_id, address, bridge.qos_max());
+        let (mut connection, connack, requests) = self.open(bridge, address, &wanted, port).await?;
         let mut exchange = Exchange::new(
-            self.bridge,
+            bridge,
             &connack,
             requests,
             (self.link, &mut self.echoes),
@@ -135,7 +161,9 @@ impl<'a> Remote<'a> {
                 break error;
             }
             if let Some(refusal) = exchange.refusal() {
-                return Err(Setback::Lasting(format!("{address} {refusal}")));
+                return Err(Failure::of(Cause::TopicPermission)(Setback::Lasting(format!(
+                    "{address} {refusal}"
+                ))));
             }
             if exchange.is_subscribed() && self.noted != wanted {
                 port.write_note(wanted.text(), false).await;
@@ -163,9 +191,9 @@ impl<'a> Remote<'a> {
                 };
                 let left =
                     exchange.unread_since().map(|since| MQTT_UNREAD_MAX.saturating_sub(since.elapsed()));
-                timeout(left.unwrap_or(MQTT_UNREAD_MAX), unread).await.map_err(|_| Setback::Busy {
-                    why: format!("the cluster has no room for the messages of {address}"),
-                    retry_after: None,
+                timeout(left.unwrap_or(MQTT_UNREAD_MAX), unread).await.map_err(|_| {
+                    let why = format!("the cluster has no room for the messages of {address}");
+                    Failure::of(Cause::Resources)(Setback::Busy { why, retry_after: None })
                 })?
             };
             if let Err(error) = waited {
@@ -175,7 +203,7 @@ impl<'a> Remote<'a> {
         // A broker that closes upon a packet may have said why, or have acknowledged earlier ones.
         let error = exchange.step(&mut connection, port).err().unwrap_or(error);
         exchange.ended(&error, port);
-        Ok(Some(setback(address, &error)))
+        Ok(Some(Failure::of(cause::of_connection(&error))(setback(address, &error))))
     }
 }
 
@@ -185,15 +213,21 @@ impl Courier for Remote<'_> {
         let Some(address) = bridge.addresses.get(self.place % bridge.addresses.len().max(1)) else {
             return Setback::Lasting("the flow names no address".to_owned());
         };
-        loop {
-            match self.attempt(address, port).await {
+        let failure = loop {
+            let mut ended = self.attempt(bridge, address, port).await;
+            if let Some(older) = older(bridge, ended.as_ref().err()) {
+                ended = Box::pin(self.attempt(&older, address, port)).await;
+            }
+            match ended {
                 Ok(None) => _ = port.rewind(),
-                Ok(Some(setback)) => return setback,
-                Err(setback) => {
+                Ok(Some(failure)) => break failure,
+                Err(failure) => {
                     self.place += 1;
-                    return setback;
+                    break failure;
                 }
             }
-        }
+        };
+        port.blame(failure.cause);
+        failure.setback
     }
 }

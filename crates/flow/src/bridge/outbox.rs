@@ -11,6 +11,8 @@ use quorate_codec::{PublishProperties, PublishQoS, Text, TopicName};
 use tokio::time::Instant;
 
 use super::limits::{MESSAGE_OVERHEAD_BYTES, OUTBOX_QOS0_BYTES_MAX};
+use crate::position::Position;
+use crate::publisher::Tag;
 
 /// A message on its way to the remote.
 #[derive(Clone, PartialEq, Debug)]
@@ -31,6 +33,8 @@ pub struct Outgoing {
     pub via: Text,
     /// The link over which it entered the cluster; `None` if a client published it.
     pub link: Option<Text>,
+    /// Set if it belongs to the event of a resource, with its position.
+    pub event: Option<(Tag, Position)>,
     /// The publisher's properties, with what is left of the expiry.
     pub properties: PublishProperties,
     /// Its payload.
@@ -111,6 +115,11 @@ impl Outbox {
             }
         }
         given_up
+    }
+
+    /// Forgets the messages that wait, because another owner hands them out again.
+    pub fn forget_waiting(&mut self) {
+        self.waiting = VecDeque::new();
     }
 
     /// Whether everything that was handed out is settled.

@@ -3,18 +3,20 @@
 //! Owns: the exchange with the cluster, and waking whoever has something to do. Does not: decide anything; see `relay`.
 //! Invariants: the cluster is answered whatever the remote does. Both ends run in one task, and hold no borrow while they wait.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 
 use bytes::Bytes;
 use jiff::Timestamp;
-use quorate_api::flows::FlowState;
+use quorate_api::flows::{Cause, FlowState, Trouble};
 use quorate_client::{ClientError, Connection};
 use quorate_codec::{Packet, PacketId};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::lanes::Lanes;
 use super::outbox::{Outgoing, Ticket};
 use super::relay::{Arrival, Fate, Incoming, Relay, Terms};
+use super::retries::Retries;
 use super::unarchived::Unarchived;
 use super::uplink::Note;
 use crate::definition::Bridge;
@@ -28,6 +30,8 @@ pub struct Port<'a> {
     news: RefCell<&'a mut News>,
     /// How it goes with the remote, and why if it goes badly.
     remote: RefCell<(FlowState, String)>,
+    /// Where the fault lies then, if the courier knows.
+    cause: Cell<Option<Cause>>,
     /// `None` if the bridge has no archive.
     unarchived: RefCell<Option<Unarchived>>,
     /// The archive's trouble, which counts before the remote's.
@@ -49,13 +53,15 @@ impl<'a> Port<'a> {
             receive_max: assignment.receive_max,
             packet_bytes_max: assignment.packet_bytes_max,
             hands_through: matches!(bridge, Bridge::Mqtt(_)),
+            retries: assignment.flow.publisher().map(|_| Retries::of_environment()),
         });
-        let (remote, archive, arrived, changed, has_output) = Default::default();
+        let (remote, cause, archive, arrived, changed, has_output) = Default::default();
         let unarchived = RefCell::new(assignment.flow.archive.as_ref().map(|_| Unarchived::default()));
         Port {
             relay: RefCell::new(relay),
             news: RefCell::new(news),
             remote,
+            cause,
             unarchived,
             archive,
             arrived,
@@ -71,7 +77,15 @@ impl<'a> Port<'a> {
 
     /// The remote is reached: the flow runs.
     pub fn connected(&self) {
+        if !self.relay.borrow().is_connected {
+            self.change(|relay| relay.connected(Instant::now()));
+        }
         self.stands(FlowState::Running, String::new());
+    }
+
+    /// Says where the fault lies for the attempt that is about to end.
+    pub fn blame(&self, cause: Cause) {
+        self.cause.set(Some(cause));
     }
 
     /// The next message for the remote. Unless it is settled, the next attempt gets it again.
@@ -87,7 +101,7 @@ impl<'a> Port<'a> {
 
     /// Says what became of a message. Messages may be settled in any order.
     pub fn settle(&self, ticket: Ticket, fate: Fate) {
-        self.change(|relay| relay.settle(ticket, fate));
+        self.change(|relay| relay.settle(ticket, fate, Instant::now()));
     }
 
     /// Whether more messages of the remote are welcome. One that comes nevertheless is taken.
@@ -252,7 +266,19 @@ impl<'a> Port<'a> {
     fn tell(&self) {
         let (mut relay, mut news) = (self.relay.borrow_mut(), self.news.borrow_mut());
         news.count(std::mem::take(&mut relay.counts));
-        match (self.archive.borrow().as_ref().unwrap_or(&self.remote.borrow()), relay.refusal()) {
+        let remote = self.remote.borrow();
+        let failure = self.cause.get().filter(|_| !remote.1.is_empty());
+        let mut troubles = Vec::from_iter(failure.map(|cause| Trouble { cause, message: remote.1.clone() }));
+        troubles
+            .extend(relay.refusal().map(|why| Trouble { cause: Cause::Resources, message: why.to_owned() }));
+        troubles.extend(relay.lanes.iter().flat_map(Lanes::troubles));
+        let overdue = relay.lanes.as_ref().map_or(0, Lanes::overdue);
+        let held_up = relay
+            .refusal()
+            .map(str::to_owned)
+            .or_else(|| Some(troubles.first().filter(|_| overdue > 0)?.message.clone()));
+        news.remote(relay.is_connected, overdue, troubles);
+        match (self.archive.borrow().as_ref().unwrap_or(&remote), held_up.as_deref()) {
             ((FlowState::Running, _), Some(refusal)) => news.trouble(FlowState::Retrying, refusal),
             ((FlowState::Running, _), None) => news.running(),
             ((FlowState::Waiting, _), _) => {}

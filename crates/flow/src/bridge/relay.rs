@@ -8,8 +8,8 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use quorate_api::flows::FlowCounts;
-use quorate_client::{acknowledgement, name, topic_name};
+use quorate_api::flows::{Cause, FlowCounts, Trouble};
+use quorate_client::{acknowledgement, name, publish_packet, topic_name};
 use quorate_codec::{
     Ack, Packet, PacketId, Publish, PublishProperties, PublishQoS, ReasonCode, Text, TopicName,
 };
@@ -17,12 +17,15 @@ use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
 use super::answers::Answers;
+use super::lanes::{Lanes, Step};
 use super::limits::ONCE_IDENTIFIER_BYTES_MAX;
 use super::outbox::{Next, Outbox, Outgoing, Ticket};
+use super::retries::Retries;
 use super::uplink::{Care, Note, Uplink};
 use crate::definition::{Identifier, Once};
 use crate::letter::{self, Letter};
-use crate::property::{self, ID, LINK, ONCE, POSITION, VIA};
+use crate::property::{self, EVENT, ID, LINK, ONCE, POSITION, VIA};
+use crate::publisher::Tag;
 use crate::writer::Session;
 
 /// What a relay needs to know of its flow and its connection.
@@ -36,6 +39,8 @@ pub struct Terms {
     pub packet_bytes_max: u32,
     /// Whether the courier finishes exchanges of QoS 2 with the remote.
     pub hands_through: bool,
+    /// Set for a publisher.
+    pub retries: Option<Retries>,
 }
 
 /// A message from the remote.
@@ -62,8 +67,8 @@ pub struct Incoming {
 pub enum Fate {
     /// The remote has it.
     Taken,
-    /// The remote will never take it, for this reason. It becomes a dead letter.
-    Refused(String),
+    /// The remote refuses it, for this reason. A bridge makes it a dead letter, and a publisher tries it again.
+    Refused(Cause, String),
     /// It is a copy of a message that the remote has had.
     Looped,
 }
@@ -99,6 +104,8 @@ enum Outcome {
     Dead,
     Looped,
     LeftOut,
+    /// It is the claim on the first message of this resource.
+    Claimed(u64),
 }
 
 pub struct Relay {
@@ -108,6 +115,9 @@ pub struct Relay {
     dead_topic: TopicName,
     retry_topic: String,
     outbox: Outbox,
+    /// A publisher's messages. The outbox has only those that are cleared.
+    pub lanes: Option<Lanes>,
+    pub is_connected: bool,
     uplink: Uplink<Then>,
     answers: Answers,
     /// The cluster's PUBRELs that wait for the remote, and those that it has been sent.
@@ -131,6 +141,8 @@ impl Relay {
             dead_topic: topic_name(&letter::topic(&terms.flow)).expect("the name of a flow is a valid level"),
             retry_topic: letter::retry_topic(&terms.flow),
             outbox: Outbox::default(),
+            lanes: terms.retries.clone().map(Lanes::new),
+            is_connected: false,
             uplink: Uplink::new(terms.receive_max),
             answers: Answers::default(),
             releases: Default::default(),
@@ -157,7 +169,10 @@ impl Relay {
                     self.forget_stale();
                 }
             }
-            Packet::PubRel(ack) if self.terms.hands_through => self.releases[0].push_back(ack.packet_id),
+            Packet::PubRel(ack) if self.terms.hands_through => {
+                self.lanes.iter_mut().for_each(|lanes| lanes.released(ack.packet_id));
+                self.releases[0].push_back(ack.packet_id);
+            }
             Packet::PubRel(ack) => self.complete(ack.packet_id),
             Packet::PubComp(ack) => {
                 self.uplink.completed(ack.packet_id);
@@ -172,6 +187,7 @@ impl Relay {
 
     /// The next packet for the cluster.
     pub fn poll(&mut self, now: Instant) -> Option<Packet> {
+        self.claim(now);
         let packet = self.answers.poll(self.outbox.is_answered(), now).or_else(|| self.uplink.poll(now));
         self.finish();
         packet
@@ -179,7 +195,14 @@ impl Relay {
 
     /// When to poll again at the latest.
     pub fn deadline(&self, now: Instant) -> Option<Instant> {
-        self.uplink.deadline(now).into_iter().chain(self.answers.deadline(now)).min()
+        let retry_at = self.lanes.as_ref().and_then(|lanes| lanes.deadline(now));
+        [self.uplink.deadline(now), self.answers.deadline(now), retry_at].into_iter().flatten().min()
+    }
+
+    /// The remote is reached.
+    pub fn connected(&mut self, now: Instant) {
+        self.lanes.iter_mut().for_each(|lanes| lanes.connected(now));
+        self.counts.connects += u64::from(!std::mem::replace(&mut self.is_connected, true));
     }
 
     /// Why messages cannot enter the cluster at present.
@@ -197,13 +220,19 @@ impl Relay {
         }
     }
 
-    pub fn settle(&mut self, ticket: Ticket, fate: Fate) {
+    pub fn settle(&mut self, ticket: Ticket, fate: Fate, now: Instant) {
         let Some(message) = self.outbox.settle(ticket) else { return };
         self.has_progressed = true;
         match fate {
             Fate::Taken => self.counts.sent += 1,
             Fate::Looped => self.counts.looped += 1,
-            Fate::Refused(reason) => return self.bury(message, reason),
+            Fate::Refused(cause, reason) => {
+                self.counts.refusals += 1;
+                return match &mut self.lanes {
+                    Some(lanes) => lanes.refused(message.qos, Trouble { cause, message: reason }, now),
+                    None => self.bury(message, reason),
+                };
+            }
         }
         self.acknowledge(message.qos);
     }
@@ -294,6 +323,12 @@ impl Relay {
     /// The connection to the remote has ended. Returns whether it has carried anything.
     pub fn rewind(&mut self) -> bool {
         self.counts.qos0_dropped += self.outbox.rewind();
+        self.counts.connect_failures += u64::from(!self.is_connected);
+        self.counts.disconnects += u64::from(std::mem::take(&mut self.is_connected));
+        if let Some(lanes) = &mut self.lanes {
+            lanes.rewind();
+            self.outbox.forget_waiting();
+        }
         let [waiting, sent] = &mut self.releases;
         sent.drain(..).rev().for_each(|packet_id| waiting.push_front(packet_id));
         self.completed.clear();
@@ -306,6 +341,7 @@ impl Relay {
     /// The connection to the cluster is over.
     pub fn end(&mut self) {
         self.answers.flush();
+        self.counts.disconnects += u64::from(std::mem::take(&mut self.is_connected));
         self.counts.qos0_dropped += self.outbox.rewind() + self.outbox.qos0_waiting();
         self.forget_unsent(|_| true);
     }
@@ -325,7 +361,7 @@ impl Relay {
             ))
             .ok();
         }
-        if topic.as_str() == self.retry_topic {
+        if topic.as_str() == self.retry_topic && self.lanes.is_none() {
             let letter =
                 Letter::read(properties, payload).filter(|letter| letter.why_not_retried().is_none());
             let Some((Ok(original), letter)) = letter.map(|letter| (topic_name(&letter.topic), letter))
@@ -337,7 +373,16 @@ impl Relay {
                 (original, letter.id.or(id), letter.retain, letter.properties, letter.payload);
         }
         let mut take = |name| property::take(&mut properties.user_properties, name);
-        let (link, via, _, _) = (take(LINK), take(VIA), take(POSITION), take(ID));
+        let (link, via, position, _) = (take(LINK), take(VIA), take(POSITION), take(ID));
+        let event = if self.lanes.is_some() {
+            let tag: Tag = take(EVENT).unwrap_or_default().as_str().parse()?;
+            Some((
+                tag,
+                position.unwrap_or_default().as_str().parse().map_err(|_| "a message has no position")?,
+            ))
+        } else {
+            None
+        };
         // Another broker's bridge has brought it back. The cluster takes that like any client's message, but here it stops.
         if via.as_ref().is_some_and(|via| property::has_passed(via.as_str(), self.cluster.as_str())) {
             self.counts.looped += 1;
@@ -346,14 +391,49 @@ impl Relay {
         }
         let via = property::passing(via.as_ref(), &self.cluster);
         let message =
-            Outgoing { topic, qos, dup, is_resent: false, retain, id, via, link, properties, payload };
-        self.counts.qos0_dropped += u64::from(!self.outbox.push(message, now));
+            Outgoing { topic, qos, dup, is_resent: false, retain, id, via, link, event, properties, payload };
+        match self.lanes.as_mut().zip(event) {
+            Some((lanes, (tag, _))) => lanes.push(tag.resource, message),
+            None => self.counts.qos0_dropped += u64::from(!self.outbox.push(message, now)),
+        }
         Ok(())
+    }
+
+    /// Asks the partition about the events whose turn has come.
+    fn claim(&mut self, now: Instant) {
+        let Some(lanes) = self.lanes.as_mut().filter(|_| self.is_connected) else { return };
+        for (tag, position) in lanes.claims(now).filter_map(|message| message.event) {
+            let topic = topic_name("$flow/claim").expect("it is a valid topic name");
+            let claim = format!("{} {position} {}", tag.resource, tag.is_replaceable);
+            let outcome = Outcome::Claimed(tag.resource);
+            let then = Then { confirms: None, acknowledges: None, outcome, is_only_copy: false };
+            self.uplink.push(
+                Some(publish_packet(topic, claim.into(), PublishQoS::AtMostOnce)),
+                Care::AtLeastOnce,
+                then,
+            );
+        }
+    }
+
+    fn judged(&mut self, resource: u64, verdict: &str, now: Instant) {
+        match self.lanes.as_mut().and_then(|lanes| lanes.judged(resource, verdict, now)) {
+            Some(Step::Send(message)) => _ = self.outbox.push(message, now),
+            Some(Step::Skip(qos)) => self.leave_out(qos),
+            Some(Step::Bury(message, reason)) => self.bury(message, reason),
+            None => {}
+        }
     }
 
     fn answered(&mut self, ack: &Ack, now: Instant) -> Result<(), String> {
         let Some(entry) = self.uplink.answered(ack, now)? else { return Ok(()) };
         let words = ack.reason_string.as_ref().map_or("", Text::as_str);
+        if let Outcome::Claimed(resource) = entry.then.outcome {
+            if ack.reason.is_failure() {
+                return Err(format!("a claim was refused: {}", ack.reason));
+            }
+            self.judged(resource, words, now);
+            return Ok(());
+        }
         let is_message = entry.then.outcome == Outcome::Received;
         match ack.reason {
             reason if !reason.is_failure() => {
@@ -417,6 +497,7 @@ impl Relay {
                 Outcome::Dead => &mut counts.dead,
                 Outcome::Looped => &mut counts.looped,
                 Outcome::LeftOut => &mut counts.left_out,
+                Outcome::Claimed(_) => continue,
             } += 1;
             if confirms == Some(self.attempt) {
                 (self.confirmed, self.has_progressed) = (self.confirmed + 1, true);
@@ -428,6 +509,7 @@ impl Relay {
     }
 
     fn acknowledge(&mut self, qos: PublishQoS) {
+        self.lanes.iter_mut().for_each(|lanes| lanes.acknowledged(qos));
         match qos {
             PublishQoS::AtMostOnce => {}
             PublishQoS::AtLeastOnce(packet_id) => {
@@ -440,6 +522,7 @@ impl Relay {
     }
 
     fn complete(&mut self, packet_id: PacketId) {
+        self.lanes.iter_mut().for_each(|lanes| lanes.completed(packet_id));
         self.answers.push(Packet::PubComp(acknowledgement(packet_id)));
     }
 

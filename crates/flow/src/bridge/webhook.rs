@@ -17,6 +17,8 @@ use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::time::SystemTime;
 
+use quorate_api::flows::Cause;
+
 use self::answer::{Answer, Verdict};
 use self::connection::{Connection, Silence};
 use self::request::{Author, Parcel, Post};
@@ -82,7 +84,7 @@ impl<'a> Remote<'a> {
                 Verdict::Refused(_) if count > 1 => parts.extend([count - count / 2, count / 2]),
                 Verdict::Refused(why) => {
                     if let Some((ticket, _)) = waiting.pop_front() {
-                        port.settle(ticket, Fate::Refused(why));
+                        port.settle(ticket, Fate::Refused(Cause::Broker, why));
                     }
                 }
             }

@@ -97,3 +97,6 @@ pub const HUB_TOKEN_S_MIN: u32 = 5;
 
 /// How long messages gather for one object of an archive, unless its definition says otherwise. A store charges for each request.
 pub const ARCHIVE_EVERY_S: u32 = 1;
+
+/// Most resources of a cluster. A change of a server's forbidden fields tries the templates of all that use it.
+pub const RESOURCES_MAX: usize = 10_000;

@@ -13,12 +13,16 @@ use crate::definition::limits::{
 };
 use crate::definition::once::{self, Identifier, Once};
 use crate::definition::profile::{self, Given, Profile};
+use crate::definition::publisher::{self, Publisher};
 use crate::definition::rule::{self, Direction, Rule, overlap};
 use crate::definition::target::secret;
 use crate::secret::Secret;
 
 /// An example of the key `remote`.
 pub const REMOTE_EXAMPLE: &str = r#"{ mqtt = "ssl://broker.example.com" }"#;
+
+/// What stands for a sealed password in a definition that is shown. In a stored one, `:` and the sealed password follow.
+pub const SEALED: &str = "sealed";
 
 /// The schemes of a broker's URL.
 pub const SCHEMES: &[Scheme] = &[
@@ -65,6 +69,8 @@ pub struct MqttBridge {
     pub once: Option<Once>,
     /// What travels. The first rule that covers a topic decides.
     pub rules: Vec<Rule>,
+    /// Set if it carries the events of resources. It then has no rules.
+    pub publisher: Option<Publisher>,
 }
 
 impl MqttBridge {
@@ -141,6 +147,24 @@ pub(super) fn read(fields: &mut Fields<'_>) -> Option<MqttBridge> {
     Some(bridge)
 }
 
+/// Reads `remote` and `publisher` of a flow's document.
+pub(super) fn read_publisher(name: &str, document: &Value, fields: &mut Fields<'_>) -> Option<MqttBridge> {
+    let (bridge, publisher) =
+        (fields.required("remote", REMOTE_EXAMPLE, remote), publisher::read(name, document, fields));
+    let (bridge, publisher) = (bridge?, publisher?);
+    if bridge.is_hub() || bridge.once.is_some() || bridge.replaces.is_some() {
+        fields.note(&["remote"], problem("`once`, `replaces` and IoT Hub are for bridges", "remove the key"));
+    }
+    Some(MqttBridge { publisher: Some(publisher), ring: Some(false), bridge_bit: false, ..bridge })
+}
+
+fn password(value: &Value) -> Read<Secret> {
+    match value.as_str().map(|text| text.split_once(':').unwrap_or((text, ""))) {
+        Some((SEALED, sealed)) => Ok(Secret::Sealed(sealed.to_owned())),
+        Some(_) | None => secret(value),
+    }
+}
+
 fn remote(value: &Value) -> Read<MqttBridge> {
     let versions =
         [("5", ProtocolVersion::V5), ("3.1.1", ProtocolVersion::V311), ("3.1", ProtocolVersion::V31)];
@@ -173,7 +197,7 @@ fn remote(value: &Value) -> Read<MqttBridge> {
         version,
         client_id: client_id.map(str::to_owned),
         username: fields.optional("username", owned),
-        password: fields.optional("password", secret),
+        password: fields.optional("password", password),
         tls: TlsFiles::read(&mut fields, addresses.iter().all(|address| address.scheme.is_tls)),
         clean_start: fields.optional("clean_start", flag).unwrap_or_default(),
         keep_alive_s: given.keep_alive_s,
@@ -184,6 +208,7 @@ fn remote(value: &Value) -> Read<MqttBridge> {
         replaces: fields.optional("replaces", replaces),
         once: once::read(&mut fields),
         rules: Vec::new(),
+        publisher: None,
         addresses,
         profile,
     };

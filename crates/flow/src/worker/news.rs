@@ -4,7 +4,8 @@
 //! Invariants: each count is reported once; a worker with nothing new reports nothing; the same trouble is logged once.
 //! Limits: `REPORTED_CHARACTERS_MAX`, `REPORTED_DIFFERENCES_MAX`.
 
-use quorate_api::flows::{FlowCounts, FlowState, Gap, WorkerReport};
+use jiff::Timestamp;
+use quorate_api::flows::{FlowCounts, FlowMoments, FlowState, Gap, Trouble, WorkerReport};
 use quorate_client::{ClientError, Connection, publish_packet, topic_name};
 use quorate_codec::{Packet, PublishQoS};
 use tokio::time::Instant;
@@ -49,7 +50,20 @@ impl News {
     }
 
     pub fn count(&mut self, counts: FlowCounts) {
-        self.next.counts.add(counts);
+        let now = |count: u64| (count > 0).then(|| Timestamp::now().as_millisecond());
+        let last = FlowMoments {
+            connect_ms: now(counts.connects),
+            disconnect_ms: now(counts.disconnects),
+            sent_ms: now(counts.sent),
+            refusal_ms: now(counts.refusals),
+        };
+        self.next.counts.add(FlowCounts { last, ..counts });
+    }
+
+    /// How it goes with the remote of a bridge.
+    pub fn remote(&mut self, is_connected: bool, overdue: u64, mut troubles: Vec<Trouble>) {
+        troubles.iter_mut().for_each(|trouble| trouble.message = short(&trouble.message));
+        (self.next.connected, self.next.overdue, self.next.troubles) = (is_connected, overdue, troubles);
     }
 
     /// The flow has no trouble.

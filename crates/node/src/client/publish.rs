@@ -30,7 +30,7 @@ use quorate_state::{Command, GroupId, Message, PublishTarget};
 use super::gate::Ruling;
 use super::limits::PRESSED_PAUSE;
 use super::once::{Identifier, REPEATED};
-use super::worker::Note;
+use super::worker::{Errand, verdict_text};
 use super::{Client, Context, DurableSession, Intake, Phase, Pressure};
 use crate::durable::Durable;
 use crate::edge::{ClientOutput, ClientRequest, DirectMessage, PublishNumber, PublishOutcome};
@@ -79,15 +79,15 @@ struct Pending {
     needed: RequestNumber,
     /// The session's partition has taken an earlier copy, so no refusal counts.
     was_taken: bool,
-    /// A message with its identifier was taken before.
-    is_repeat: bool,
+    /// The Reason String of its answer.
+    words: Option<Text>,
 }
 
 /// An answer that a lease has to cover.
 #[derive(Debug)]
 enum Answer {
     /// PUBACK or PUBREC.
-    Publish { number: PublishNumber, token: PublishToken, ack: Ack, reason: ReasonCode, is_repeat: bool },
+    Publish { number: PublishNumber, token: PublishToken, ack: Ack, reason: ReasonCode, words: Option<Text> },
     /// PUBCOMP of a transient session.
     Complete(PacketId),
 }
@@ -232,7 +232,10 @@ impl Client {
         match outcome {
             PublishOutcome::Applied => {}
             PublishOutcome::Duplicate => publish.was_taken = true,
-            PublishOutcome::Repeated => (publish.is_repeat, publish.reason) = (true, ReasonCode::SUCCESS),
+            PublishOutcome::Repeated => {
+                (publish.words, publish.reason) = (Some(REPEATED), ReasonCode::SUCCESS)
+            }
+            PublishOutcome::Claimed(verdict) => publish.words = Some(verdict_text(verdict)),
             PublishOutcome::Rejected(reason) => {
                 assert!(reason.is_failure(), "a partition refuses with a failure");
                 publish.rejected = publish.rejected.or(Some(reason));
@@ -274,9 +277,8 @@ impl Client {
                 return;
             }
             let Some(first) = self.publishing.pending.pop_front() else { return };
-            let Pending {
-                number, token, proof, rejected, direct, reason, needed, was_taken, is_repeat, ..
-            } = first;
+            let Pending { number, token, proof, rejected, direct, reason, needed, was_taken, words, .. } =
+                first;
             let rejected = rejected.or_else(|| self.refused_before(&token));
             let handed_over = self.hand_over(direct.as_ref().filter(|_| rejected.is_none()), out);
             let reason = match rejected.unwrap_or(reason) {
@@ -295,7 +297,7 @@ impl Client {
             let ack = proof.map_or(Ack::HandedOver(handed_over), Ack::Durable);
             self.publishing
                 .answers
-                .push_back((needed, Answer::Publish { number, token, ack, reason, is_repeat }));
+                .push_back((needed, Answer::Publish { number, token, ack, reason, words }));
         }
     }
 
@@ -306,8 +308,8 @@ impl Client {
             return false;
         }
         match answers.pop_front() {
-            Some((_, Answer::Publish { number, token, ack, reason, is_repeat })) => {
-                acknowledge(&mut self.connection, number, token, &ack, reason, is_repeat.then_some(REPEATED));
+            Some((_, Answer::Publish { number, token, ack, reason, words })) => {
+                acknowledge(&mut self.connection, number, token, &ack, reason, words);
             }
             Some((_, Answer::Complete(packet_id))) => {
                 let found = self.connection.is_unreleased(packet_id);
@@ -412,8 +414,8 @@ impl Client {
             Err(reason) => return self.refuse_in_order(token, reason),
         };
         let publish = &publish;
-        match self.note_in(publish, &topic, &token) {
-            Some(Ok(note)) => return self.leave_note(note, token, context, out),
+        match self.errand_in(publish, &topic, &token) {
+            Some(Ok(errand)) => return self.run_errand(errand, token, context, out),
             Some(Err(reason)) => return self.refuse_in_order(token, reason),
             None => {}
         }
@@ -452,16 +454,25 @@ impl Client {
         }
     }
 
-    /// A note goes to the partition of the session, behind all that the worker has published and acknowledged before it.
-    fn leave_note(&mut self, note: Note, token: PublishToken, context: &Context<'_>, out: &mut ClientOutput) {
+    /// It goes to the partition of the session. A note goes behind all that the worker has published and acknowledged before it.
+    fn run_errand(
+        &mut self,
+        errand: Errand,
+        token: PublishToken,
+        context: &Context<'_>,
+        out: &mut ClientOutput,
+    ) {
         self.report_acknowledged(out);
-        if note.resets {
+        if matches!(errand, Errand::Note { resets: true, .. }) {
             self.connection.forget_unreleased();
         }
         self.answer_in_order(token, None);
         let Some(number) = self.await_partition(context).map(|publish| publish.number) else { return };
         // The epoch keeps it from a session that was lost, so only its answer needs the lease.
-        let request = ClientRequest::Note { number, note: note.text, resets: note.resets };
+        let request = match errand {
+            Errand::Note { text, resets } => ClientRequest::Note { number, note: text, resets },
+            Errand::Claim(claim) => ClientRequest::Claim { number, claim },
+        };
         self.publishing.unsent.push_back((RequestNumber::default(), request));
         self.publishing.send_unsent(context, out);
     }
@@ -547,7 +558,7 @@ impl Client {
             reason: refusal.unwrap_or(reason),
             needed,
             was_taken: false,
-            is_repeat: false,
+            words: None,
         });
     }
 
@@ -571,7 +582,7 @@ impl Client {
             reason,
             needed,
             was_taken,
-            is_repeat: false,
+            words: None,
         };
         self.publishing.pending.push_back(unrouted);
     }

@@ -1,6 +1,6 @@
 //! The connection of a flow's worker: who may work a flow, and what such a connection may do.
 //!
-//! Owns: its admission, in every mode; telling it the definition; its reports, notes and publishes. Does not: apply topic rules or roles: a flow's
+//! Owns: its admission, in every mode; telling it the definition; its reports, notes, claims and publishes. Does not: apply topic rules or roles: a flow's
 //! definition is its right to its topics.
 //! Invariants: nothing is delivered to a worker whose flow has changed, whose user is no longer admitted, or whose node has no lease;
 //! a worker publishes only to the topics of its flow, and changes no subscription.
@@ -11,11 +11,12 @@ use core::time::Duration;
 use quorate_access::{Identity, WallTime};
 use quorate_codec::{Connect, Publish, QoS, ReasonCode, Text, TopicFilter, TopicName};
 use quorate_connection::PublishToken;
-use quorate_state::Voucher;
 use quorate_state::command::SessionExpiry;
 use quorate_state::effect::DropReason;
 use quorate_state::flow::CLIENT_ID_PREFIX;
 use quorate_state::hash::client_hash;
+use quorate_state::resource::{MessageClaim, Verdict};
+use quorate_state::{LogIndex, MessagePosition, Voucher};
 
 use super::admission::Rejection;
 use super::denial::{Attempt, Denial};
@@ -39,11 +40,16 @@ const NOTE_TOPIC: &str = "$flow/note";
 /// As `NOTE_TOPIC`, and the session forgets the QoS 2 publishes that were not released.
 const RESET_TOPIC: &str = "$flow/reset";
 
-/// What a worker leaves for the next one.
+/// With QoS 1: the payload is `RESOURCE POSITION REPLACEABLE`, and the Reason String of PUBACK is the verdict.
+const CLAIM_TOPIC: &str = "$flow/claim";
+
+/// What a worker tells the partition of its session.
 #[derive(Debug)]
-pub(super) struct Note {
-    pub(super) text: Text,
-    pub(super) resets: bool,
+pub(super) enum Errand {
+    /// It leaves a note for the next one.
+    Note { text: Text, resets: bool },
+    /// It is about to send a publisher's message.
+    Claim(MessageClaim),
 }
 
 /// What a worker was admitted with.
@@ -65,6 +71,30 @@ pub(super) fn is_worker(connect: &Connect) -> bool {
 /// The property of CONNACK with a note, unless that is empty.
 pub(super) fn note_property(note: &Text) -> Option<(Text, Text)> {
     (!note.is_empty()).then(|| (Text::from_static(NOTE_PROPERTY), note.clone()))
+}
+
+/// The Reason String of the answer to a claim.
+pub(super) fn verdict_text(verdict: Verdict) -> Text {
+    Text::from_static(match verdict {
+        Verdict::Newest => "newest",
+        Verdict::Followed => "followed",
+        Verdict::Passed => "passed",
+    })
+}
+
+fn read_claim(text: &str) -> Option<MessageClaim> {
+    let (resource, rest) = text.split_once(' ')?;
+    let (position, is_replaceable) = rest.split_once(' ')?;
+    let (index, offset) = position.split_at_checked(16)?;
+    let position = MessagePosition {
+        index: LogIndex(u64::from_str_radix(index, 16).ok()?),
+        offset: u32::from_str_radix(offset, 16).ok()?,
+    };
+    Some(MessageClaim {
+        resource: resource.parse().ok()?,
+        position,
+        is_replaceable: is_replaceable.parse().ok()?,
+    })
 }
 
 impl Worker {
@@ -131,7 +161,7 @@ impl Client {
         }
     }
 
-    /// A worker's PUBLISH was read: a report, a note or a message.
+    /// A worker's PUBLISH was read: a report, an errand or a message.
     pub(super) fn worker_publishes(
         &mut self,
         publish: Publish,
@@ -149,7 +179,7 @@ impl Client {
                 self.connection.discount(&publish);
                 out.flow_reports.push(publish.payload);
             }
-            (_, Some(token)) if self.is_note(&topic, &token) => {
+            (_, Some(token)) if self.is_errand(&topic, &token) => {
                 self.connection.discount(&publish);
                 self.route_or_hold(publish, topic, token, context, out, now);
             }
@@ -157,19 +187,24 @@ impl Client {
         }
     }
 
-    /// The note in a PUBLISH, or why it is refused; `None` for a message.
-    pub(super) fn note_in(
+    /// The errand in a PUBLISH, or why it is refused; `None` for a message.
+    pub(super) fn errand_in(
         &self,
         publish: &Publish,
         topic: &TopicName,
         token: &PublishToken,
-    ) -> Option<Result<Note, ReasonCode>> {
-        self.is_note(topic, token).then(|| {
+    ) -> Option<Result<Errand, ReasonCode>> {
+        self.is_errand(topic, token).then(|| {
             if publish.payload.len() > FLOW_NOTE_BYTES_MAX {
                 return Err(ReasonCode::IMPLEMENTATION_SPECIFIC_ERROR);
             }
             let text = Text::new(publish.payload.clone()).map_err(|_| ReasonCode::PAYLOAD_FORMAT_INVALID)?;
-            Ok(Note { text, resets: topic.as_str() == RESET_TOPIC })
+            match topic.as_str() {
+                CLAIM_TOPIC => {
+                    read_claim(text.as_str()).map(Errand::Claim).ok_or(ReasonCode::PAYLOAD_FORMAT_INVALID)
+                }
+                topic => Ok(Errand::Note { text, resets: topic == RESET_TOPIC }),
+            }
         })
     }
 
@@ -189,10 +224,10 @@ impl Client {
         Some(Ruling::Refuse(ReasonCode::NOT_AUTHORIZED, DropReason::NotAuthorized))
     }
 
-    fn is_note(&self, topic: &TopicName, token: &PublishToken) -> bool {
+    fn is_errand(&self, topic: &TopicName, token: &PublishToken) -> bool {
         self.works_flow()
             && token.qos() == QoS::AtLeastOnce
-            && matches!(topic.as_str(), NOTE_TOPIC | RESET_TOPIC)
+            && matches!(topic.as_str(), NOTE_TOPIC | RESET_TOPIC | CLAIM_TOPIC)
     }
 
     fn entitle(&self, identity: Option<Identity>, context: &Context<'_>) -> Result<Worker, Rejection> {

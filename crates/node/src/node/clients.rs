@@ -54,6 +54,8 @@ pub(super) enum Op {
     Define(super::definitions::Proposed),
     /// The routes of a flow were asked for.
     AwaitFlow(super::flows::Settling),
+    /// The event of a resource.
+    Event(OperationNumber),
     /// The answer changes nothing here.
     Quiet,
 }
@@ -127,6 +129,15 @@ impl Node {
                     );
                 }
             }
+            ClientRequest::Claim { number, claim } => {
+                if let Some((group, Held { session, epoch, .. })) = self.held(conn) {
+                    self.push(
+                        group,
+                        &Command::ClaimMessage { session, epoch, claim },
+                        Op::Publish(conn, number),
+                    );
+                }
+            }
             ClientRequest::Release { packet_id } => self.release(conn, packet_id),
             ClientRequest::Received { packet_ids } => {
                 if let Some((group, held)) = self.held(conn) {
@@ -182,6 +193,7 @@ impl Node {
         let outcome = match reply {
             None => PublishOutcome::Applied,
             Some(Reply::Duplicate) => PublishOutcome::Duplicate,
+            Some(Reply::Claimed(verdict)) => PublishOutcome::Claimed(verdict),
             Some(Reply::Rejected(reason)) => PublishOutcome::Rejected(reason),
             Some(Reply::Fenced) => return self.lost_session(conn),
             Some(_) => PublishOutcome::Rejected(ReasonCode::UNSPECIFIED_ERROR),
@@ -296,6 +308,7 @@ impl Node {
             Op::Operation(number) => self.operated(number, reply),
             Op::Define(proposed) => self.defined(proposed, reply),
             Op::AwaitFlow(settling) => self.flow_answered(group, settling, reply),
+            Op::Event(number) => self.event_taken(number, reply),
             Op::Quiet => {}
         }
     }

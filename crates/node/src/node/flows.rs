@@ -1,6 +1,6 @@
 //! What the node does for flows, and for other sessions with positions.
 //!
-//! Owns: the wait until a flow's topics count; the lineage that a connection is told. Does not: make a flow's session; control and
+//! Owns: the wait until a flow's topics count; the lineage that a connection is told; the way of an event to its publisher. Does not: make a flow's session; control and
 //! its partition do.
 //! Invariants: a flow is settled only when its partition has applied all that control had posted to it, and every node that holds a
 //! lease routes its topics. Limits: `DEFINITION_ANSWERS_MAX` ask again. Spec: contract D10, D16.
@@ -9,8 +9,9 @@
 use quorate_codec::Text;
 use quorate_state::control::POSITIONS_LEVEL;
 use quorate_state::hash::partition_of_client;
+use quorate_state::resource::ResourceEvent;
 use quorate_state::{
-    CONTROL, Command, ConnId, GroupId, MessagePosition, Reply, SessionId, StreamId, StreamSeq,
+    CONTROL, Command, ConnId, GroupId, Message, MessagePosition, Reply, SessionId, StreamId, StreamSeq,
 };
 
 use super::Node;
@@ -18,7 +19,7 @@ use super::barrier::Barrier;
 use super::clients::Op;
 use super::connection::Held;
 use super::operate::OperationNumber;
-use crate::action::Action;
+use crate::action::{Action, EventRefusal};
 use crate::edge::Lineage;
 use crate::limits::DEFINITION_ANSWERS_MAX;
 
@@ -113,6 +114,25 @@ impl Node {
         if let Some(session) = partition.and_then(|partition| partition.session(session)) {
             self.actions.push_back(Action::FlowDropped { client_id: session.client_id, position });
         }
+    }
+
+    pub(super) fn take_event(
+        &mut self,
+        number: OperationNumber,
+        event: ResourceEvent,
+        messages: Vec<Message>,
+    ) {
+        let home = self.home_of(event.client_id.as_str());
+        self.push(home, &Command::TakeEvent { event, messages }, Op::Event(number));
+    }
+
+    pub(super) fn event_taken(&mut self, number: OperationNumber, reply: Option<Reply>) {
+        let outcome = match reply {
+            Some(Reply::Event(outcome)) => Ok(outcome),
+            Some(Reply::Rejected(_)) => Err(EventRefusal::Full),
+            Some(_) | None => Err(EventRefusal::NoPublisher),
+        };
+        self.actions.push_back(Action::EventTaken { number, outcome });
     }
 
     fn ask_flow(&mut self, settling: Settling) {

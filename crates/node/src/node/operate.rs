@@ -14,6 +14,7 @@ use quorate_state::control::{
 };
 use quorate_state::definitions::Proposal;
 use quorate_state::hash::{partition_of_client, partition_of_topic};
+use quorate_state::resource::ResourceEvent;
 use quorate_state::{
     BackupId, CONTROL, ConnId, GroupId, Incarnation, LEVEL, Message, NodeId, Reply, SessionId, SessionLimits,
 };
@@ -24,7 +25,7 @@ use super::leadership::preferred_leaders;
 use crate::action::Action;
 
 /// Something that an operator asks of the cluster.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub enum Operation {
     /// A node is to do this from now on.
     SetDuty {
@@ -57,6 +58,8 @@ pub enum Operation {
     /// Changes nothing. Answered when the session of a flow, by its client identifier, is as the definitions on this node say, and
     /// every node that holds a lease routes its topics.
     SettleFlow(Text),
+    /// Queues the messages of an event for a publisher. Unless the level is too low, it is answered by `Action::EventTaken`.
+    TakeEvent(ResourceEvent, Vec<Message>),
     /// A step of a backup in one group.
     Backup {
         /// Group.
@@ -106,9 +109,10 @@ impl Node {
             Operation::Backup { .. } => Some(("backups need", BACKUP_LEVEL)),
             Operation::Remove { .. } => Some(("removal needs", MEMBERSHIP_LEVEL)),
             Operation::SetLimits { .. } => Some(("other limits need", LIMITS_LEVEL)),
-            Operation::Define(_) | Operation::SettleFlow(_) | Operation::PurgeOwned { .. } => {
-                Some(("definitions need", DEFINITIONS_LEVEL))
-            }
+            Operation::Define(_)
+            | Operation::SettleFlow(_)
+            | Operation::TakeEvent(..)
+            | Operation::PurgeOwned { .. } => Some(("definitions need", DEFINITIONS_LEVEL)),
             _ => None,
         };
         if let Some((what, needed)) = needed.filter(|(_, needed)| level < *needed) {
@@ -118,6 +122,7 @@ impl Node {
         let (group, command) = match operation {
             Operation::Define(proposal) => return self.define(number, proposal),
             Operation::SettleFlow(client_id) => return self.settle_flow(number, client_id),
+            Operation::TakeEvent(event, messages) => return self.take_event(number, event, messages),
             Operation::Backup { group, backup, step } => (group, Command::Backup { backup, step }),
             Operation::SetDuty { node, duty } => (CONTROL, Command::NodeDuty { node, duty }),
             Operation::Remove { node, removal } => (CONTROL, Command::NodeRemove { node, removal }),

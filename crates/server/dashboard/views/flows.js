@@ -23,7 +23,7 @@ const TONES = { stopped: 'bad', retrying: 'warn', waiting: 'warn', paused: 'quie
 const ENGINES = { postgres: 'PostgreSQL', mssql: 'SQL Server' };
 
 /** @type {{[kind: string]: string}} */
-const REMOTES = { mqtt: 'the MQTT broker', amqp: 'the AMQP peer', http: 'the webhook' };
+const REMOTES = { mqtt: 'the MQTT broker', amqp: 'the AMQP peer', http: 'the webhook', publisher: 'the MQTT broker' };
 
 const EXAMPLE = `[flow.readings]
 from = { topics = ["plant/+/temp"] }
@@ -80,7 +80,7 @@ function flowPanel(flow, load) {
     reason && h('p', { class: tone === 'bad' || tone === 'warn' ? 'problem' : null }, withCode(sentence(reason))),
     backlog && [gauge('Backlog', backlog.messages, backlog.messages_max, count), gauge('Backlog in bytes', backlog.bytes, backlog.bytes_max, bytes)],
     facts([
-      [isBridge ? 'Messages per second' : 'Rows per second', rate(flow.messages_per_second)],
+      [isBridge || flow.kind === 'archive' ? 'Messages per second' : 'Rows per second', rate(flow.messages_per_second)],
       ...(isBridge ? carried(flow) : []),
       ['Lag', backlog?.messages === 0 ? 'none' : millis(backlog?.lag_ms)],
       ['Dead letters', count(flow.dead_letters)],
@@ -98,6 +98,8 @@ function flowPanel(flow, load) {
  */
 function ends({ kind, target, topics, inbound_topics: inbound }) {
   const remote = REMOTES[kind];
+  if (kind === 'archive') return h('p', { class: 'muted' }, 'From ', codes(topics), ' into the archive ', code(target));
+  if (kind === 'publisher') return h('p', { class: 'muted' }, `Sends the events of resources to ${remote} `, code(target), '.');
   if (!remote) return h('p', { class: 'muted' }, 'From ', codes(topics), ' into ', code(target), ` in ${ENGINES[kind] ?? kind}`);
   return h('p', { class: 'muted' }, `Bridge with ${remote} `, code(target), '.',
     topics.length > 0 && [' It sends ', ...codes(topics), '.'], inbound.length > 0 && [' It brings ', ...codes(inbound), '.']);

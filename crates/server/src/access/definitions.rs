@@ -9,11 +9,13 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use ipnet::IpNet;
 use quorate_access::{Ban, BanTarget, Changes, Mode, Policy, WallTime};
 use quorate_api::definitions::Problem;
+use quorate_api::publisher::Resource;
 use quorate_codec::Text;
 use quorate_flow::definition::Flow;
 use quorate_node::client::Flows;
@@ -38,6 +40,8 @@ pub struct Definitions {
     pub flows: BTreeMap<String, Flow>,
     /// The same flows, as the connections of their workers need them.
     pub flow_entries: Flows,
+    /// The resources of the publisher, by id.
+    pub resources: BTreeMap<u64, Arc<Resource>>,
     /// They share their storage with control.
     documents: BTreeMap<DefinitionKey, Bytes>,
     /// Oldest first.
@@ -104,6 +108,7 @@ impl Definitions {
             self.admin_tokens.set(name, token);
         }
         self.set_flows(meanings.flows);
+        self.set_resources(meanings.resources);
         Some(())
     }
 
@@ -124,6 +129,15 @@ impl Definitions {
         }
     }
 
+    fn set_resources(&mut self, resources: BTreeMap<u64, Option<Arc<Resource>>>) {
+        for (id, resource) in resources {
+            match resource {
+                Some(resource) => self.resources.insert(id, resource),
+                None => self.resources.remove(&id),
+            };
+        }
+    }
+
     fn read_all(&mut self) {
         let (meanings, mut unreadable) = Meanings::of_stored(&self.documents);
         let is_mode_known = unreadable.iter().all(|problem| problem.kind != "policy");
@@ -132,8 +146,9 @@ impl Definitions {
         for (name, token) in meanings.tokens {
             self.admin_tokens.set(name, token);
         }
-        (self.flows, self.flow_entries) = Default::default();
+        (self.flows, self.flow_entries, self.resources) = Default::default();
         self.set_flows(meanings.flows);
+        self.set_resources(meanings.resources);
         self.policy = Policy::default();
         if unreadable.is_empty() {
             let misfits = self.policy.apply(meanings.policy).err().unwrap_or_default();

@@ -3,11 +3,12 @@
 //! Owns: [`Meaning`], and the documents that are too small for a file of their own. Does not: know the stored definitions, or
 //! judge how definitions fit together; `Policy` does.
 //! Invariants: equal meanings have equal stored documents, byte for byte, so applying the same twice changes nothing. A stored
-//! document reads back as the meaning that it was written from. A shown document has no hash, and writing it back changes nothing.
+//! document reads back as the meaning that it was written from. A shown document has no hash or password, and writing it back changes nothing.
 
 pub mod fields;
 pub mod flow;
 pub mod problems;
+pub mod resource;
 mod role;
 pub mod subject;
 #[cfg(test)]
@@ -17,6 +18,7 @@ pub mod topic;
 pub mod user;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_access::{
@@ -24,6 +26,7 @@ use quorate_access::{
     WallTime,
 };
 use quorate_api::definitions::Problem;
+use quorate_api::publisher::Resource;
 use quorate_codec::TopicFilter;
 use quorate_state::definitions::DefinitionKey;
 use serde_json::{Value, json};
@@ -57,6 +60,8 @@ pub enum Meaning {
     Token(Name, Option<AdminToken>),
     /// A flow.
     Flow(String, Option<Box<FlowDefinition>>),
+    /// A resource of the publisher.
+    Resource(u64, Option<Arc<Resource>>),
 }
 
 /// What a written document may refer to.
@@ -98,6 +103,9 @@ impl Meaning {
                 let flow = document.map(|new| flow::read(&name, new, stored)).transpose()?;
                 Meaning::Flow(name, flow.map(Box::new))
             }
+            Subject::Resource(id) => {
+                Meaning::Resource(id, document.map(resource::read).transpose()?.map(Arc::new))
+            }
         })
     }
 
@@ -132,6 +140,7 @@ impl Meaning {
             Meaning::Issuer(_, issuer) => issuer.as_ref().map(|(_, document)| document.clone()),
             Meaning::Token(_, token) => token.as_ref().map(AdminToken::stored),
             Meaning::Flow(_, flow) => flow.as_ref().map(|flow| flow.document.clone()),
+            Meaning::Resource(_, resource) => resource.as_deref().map(|resource| json!(resource)),
         }
     }
 
@@ -140,18 +149,21 @@ impl Meaning {
         match self {
             Meaning::User(_, user) => user.as_ref().map(user::shown),
             Meaning::Token(_, token) => token.as_ref().map(AdminToken::shown),
+            Meaning::Flow(_, definition) => {
+                definition.as_ref().map(|definition| flow::shown(&definition.document))
+            }
             Meaning::Settings(_)
             | Meaning::Role(..)
             | Meaning::Grant(..)
             | Meaning::Topic(..)
             | Meaning::Ban(..)
-            | Meaning::Flow(..)
+            | Meaning::Resource(..)
             | Meaning::Issuer(..) => self.stored(),
         }
     }
 }
 
-/// Meanings, sorted into what the policy, the admin tokens and the flows take.
+/// Meanings, sorted into what the policy, the admin tokens, the flows and the publisher take.
 #[derive(Default)]
 pub struct Meanings {
     /// For the policy.
@@ -160,6 +172,8 @@ pub struct Meanings {
     pub tokens: Vec<(Name, Option<AdminToken>)>,
     /// For the flows.
     pub flows: Vec<(String, Option<Box<FlowDefinition>>)>,
+    /// For the publisher.
+    pub resources: BTreeMap<u64, Option<Arc<Resource>>>,
 }
 
 impl Meanings {
@@ -194,6 +208,7 @@ impl Meanings {
             }
             Meaning::Token(name, token) => self.tokens.push((name, token)),
             Meaning::Flow(name, flow) => self.flows.push((name, flow)),
+            Meaning::Resource(id, resource) => self.resources.extend([(id, resource)]),
         }
     }
 }

@@ -11,6 +11,7 @@ pub mod passwords;
 pub mod plan;
 pub mod purge;
 pub mod read;
+pub mod resources;
 mod summary;
 pub mod write;
 

@@ -1,13 +1,15 @@
 //! How a request fails: one type for all routes, and extractors that fail with it.
 //!
 //! Owns: [`ApiError`], [`ApiPath`], [`ApiQuery`], [`ApiJson`], [`LargeJson`]. Does not: know why; each route names its codes.
-//! Invariants: every answer with a status of 400 or above that a route gives has a [`quorate_api::ErrorBody`].
+//! Invariants: every answer with a status of 400 or above that a route gives has a [`quorate_api::ErrorBody`], and 503 has
+//! `Retry-After`.
 
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::rejection::{JsonRejection, PathRejection, QueryRejection};
 use axum::extract::{DefaultBodyLimit, FromRequest, FromRequestParts, Path, Query, Request};
 use axum::http::StatusCode;
+use axum::http::header::RETRY_AFTER;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use quorate_api::ErrorDetail;
@@ -16,6 +18,7 @@ use serde::de::DeserializeOwned;
 
 use crate::access::logins::Busy;
 use crate::inbox::question::NoAnswer;
+use crate::limits::HTTP_RETRY_AFTER_S;
 
 /// Why a request failed. `return Err(ApiError::not_found("session_not_found", "...", "..."))` is all that a route does.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,7 +101,9 @@ impl IntoResponse for ApiError {
         // Without problems and a missed change, this is an `ErrorBody`.
         let body =
             RefusedChange { error: detail, problems: problems.into(), missed: missed.map(|missed| *missed) };
-        (status, Json(body)).into_response()
+        let retry_after =
+            (status == StatusCode::SERVICE_UNAVAILABLE).then_some([(RETRY_AFTER, HTTP_RETRY_AFTER_S)]);
+        (status, retry_after, Json(body)).into_response()
     }
 }
 
@@ -128,7 +133,7 @@ impl From<PathRejection> for ApiError {
             rejection.status(),
             "path_invalid",
             rejection.body_text(),
-            "write each segment of the path as UTF-8, percent-encoded",
+            "write a number in digits, and a name as UTF-8, percent-encoded",
         )
     }
 }

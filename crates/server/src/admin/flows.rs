@@ -7,7 +7,7 @@
 
 pub mod letters;
 pub mod metrics;
-mod status;
+pub mod status;
 
 use std::sync::Arc;
 
@@ -17,6 +17,7 @@ use axum::response::Json;
 use quorate_api::ErrorBody;
 use quorate_api::definitions::{Definition, DefinitionsChange};
 use quorate_api::flows::{FlowList, FlowRemoval, FlowStatus};
+use quorate_flow::definition::Flow;
 use quorate_node::routing::home_partition;
 use quorate_state::NodeId;
 use serde::Deserialize;
@@ -41,7 +42,7 @@ use crate::inquiry::message::Inquiry;
 pub struct RemoveQuery {
     /// Remove it at once, and drop the messages that wait for it and a bridge's dead letters.
     #[serde(default)]
-    drop: bool,
+    pub drop: bool,
 }
 
 /// All flows: state, rate, backlog and dead letters.
@@ -119,7 +120,7 @@ pub async fn resume(
 ), responses(
     (status = 200, description = "The flow is ending, or gone", body = FlowRemoval),
     (status = 404, description = "There is no such flow", body = ErrorBody),
-    (status = 409, description = "The flow was applied again in the meantime, or is a bridge with dead letters", body = ErrorBody),
+    (status = 409, description = "The flow was applied again in the meantime, is a bridge with dead letters, or a publisher that resources use", body = ErrorBody),
     (status = 503, description = "The change was not confirmed in time; it may still take effect", body = ErrorBody)
 ))]
 pub async fn remove(
@@ -128,6 +129,7 @@ pub async fn remove(
     ApiPath(name): ApiPath<String>,
     ApiQuery(RemoveQuery { drop }): ApiQuery<RemoveQuery>,
 ) -> Result<Json<FlowRemoval>, ApiError> {
+    check_unused(&admin.access.definitions.read(), &name)?;
     let known =
         admin.access.definitions.read().flows.get(&name).map(|flow| (flow.ending, flow.bridge().is_some()));
     let (is_ending, is_bridge) = known.unwrap_or_default();
@@ -174,6 +176,25 @@ pub async fn remove(
     Ok(Json(FlowRemoval { removed: true, messages, dead_letters }))
 }
 
+/// Refuses a publisher that a resource still names.
+pub fn check_unused(definitions: &Definitions, name: &str) -> Result<(), ApiError> {
+    let Some((_, publisher)) = definitions.flows.get(name).and_then(Flow::publisher) else { return Ok(()) };
+    let users = definitions
+        .resources
+        .iter()
+        .filter(|(_, resource)| resource.servers.iter().any(|entry| entry.server_id == publisher.id));
+    let users: Vec<String> = users.map(|(id, _)| id.to_string()).take(10).collect();
+    if users.is_empty() {
+        return Ok(());
+    }
+    let message = format!("resources still send to server {}, among them {}", publisher.id, users.join(", "));
+    Err(ApiError::conflict(
+        "server_in_use",
+        message,
+        "take it out of each with PUT or DELETE /resources/ID/mqtt",
+    ))
+}
+
 /// Whether a flow that is not defined has a session, as a rescue can leave it. `NAME/dead` is not the name of a flow.
 async fn is_orphan(admin: &AdminState, name: &str) -> Result<bool, ApiError> {
     Ok(!name.contains('/')
@@ -213,7 +234,8 @@ async fn set(
     Ok(!change_from(admin, &Author::of(caller, admin), changed).await?.changes.is_empty())
 }
 
-fn request(name: &str, document: Value) -> Request {
+/// The request that gives a flow this document.
+pub fn request(name: &str, document: Value) -> Request {
     let definitions = vec![Definition { kind: KIND.to_owned(), name: name.to_owned(), document }];
     Request::new(DefinitionsChange { definitions, ..Default::default() })
 }

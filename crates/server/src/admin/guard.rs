@@ -80,7 +80,12 @@ impl Rules {
     fn check_site(&self, method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<(), ApiError> {
         let host = self.check_host(uri, headers)?;
         if changes(method) {
-            check_content_type(headers)?;
+            // The access system's client gives no type to a request without a body. Its handlers read no body without one.
+            let is_publishers =
+                ["/mqtt/servers/", "/resources/"].iter().any(|start| uri.path().starts_with(start));
+            if !is_publishers || headers.contains_key(CONTENT_TYPE) {
+                check_content_type(headers)?;
+            }
             check_origin(headers, &host)?;
         }
         Ok(())

@@ -15,8 +15,8 @@ use crate::admin::guard::{self, Guard};
 use crate::admin::state::AdminState;
 use crate::admin::{
     backup, cluster, dashboard, definitions, duty, events, figures, flows, health, limits, listeners,
-    membership, metrics_text, operate, policy, queues, retained, sessions, shares, subscriptions, tokens,
-    topic_route, trace, usage, users, why,
+    membership, metrics_text, operate, policy, publisher, queues, retained, sessions, shares, subscriptions,
+    tokens, topic_route, trace, usage, users, why,
 };
 use crate::limits::ADMIN_BODY_BYTES_MAX;
 
@@ -128,13 +128,27 @@ routes! {
     post "/v1/flows/{name}/resume" => flows::resume,
     post "/v1/tokens" => tokens::add,
     get "/v1/whoami" => tokens::whoami,
+    get "/mqtt/servers" => publisher::servers::list,
+    post "/mqtt/servers" => publisher::servers::add,
+    get "/mqtt/servers/status" => publisher::status::all,
+    get "/mqtt/servers/{id}" => publisher::servers::show,
+    put "/mqtt/servers/{id}" => publisher::servers::change,
+    delete "/mqtt/servers/{id}" => publisher::servers::remove,
+    get "/mqtt/servers/{id}/status" => publisher::status::one,
+    post "/mqtt/servers/{id}/test" => publisher::probe::test,
+    get "/resources/{id}/mqtt" => publisher::resources::show,
+    put "/resources/{id}/mqtt" => publisher::resources::set,
+    delete "/resources/{id}/mqtt" => publisher::resources::remove,
+    post "/resources/{id}/events" => publisher::events::post,
     get "/v1/openapi.json" => openapi,
 }
 
 /// The OpenAPI description of this API.
 #[utoipa::path(get, path = "/v1/openapi.json", responses((status = 200, description = "This document")))]
 async fn openapi() -> Response {
-    Json(ApiDescription::openapi()).into_response()
+    let mut description = ApiDescription::openapi();
+    publisher::describe_refusals(&mut description);
+    Json(description).into_response()
 }
 
 /// All routes, behind their guard.

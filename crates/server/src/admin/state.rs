@@ -1,10 +1,11 @@
 //! The parts of the node that the admin routes use.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use quorate_node::node::{NodeStatus, Operation};
 use quorate_state::NodeId;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{Semaphore, oneshot, watch};
 
 use crate::access::Access;
 use crate::admin::error::ApiError;
@@ -75,6 +76,10 @@ pub struct AdminState {
     pub log: Arc<LogLevel>,
     /// Reads the configuration again.
     pub reloader: Arc<Reloader>,
+    /// `secrets.key_file`.
+    pub key_file: Option<Arc<Path>>,
+    /// Places for tests of the publisher's servers.
+    pub server_tests: Arc<Semaphore>,
 }
 
 impl AdminState {

@@ -35,6 +35,7 @@ impl PublishTimes {
                 | ClientRequest::Unsubscribe { .. }
                 | ClientRequest::Recall { .. }
                 | ClientRequest::Note { .. }
+                | ClientRequest::Claim { .. }
                 | ClientRequest::Release { .. }
                 | ClientRequest::Declined { .. }
                 | ClientRequest::Received { .. }

@@ -1,4 +1,4 @@
-//! Operations that wait for control's decision.
+//! Operations that wait for the decision of a group.
 //!
 //! Owns: [`Operations`]: who waits for which number. Does not: decide.
 //! Limits: `OPERATIONS_MAX`, `OPERATION_TIMEOUT`; what is over them is refused, and an operation whose asker has gone may
@@ -7,10 +7,13 @@
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
+use quorate_node::action::EventRefusal;
 use quorate_node::event::Event;
 use quorate_node::node::{Operation, OperationNumber};
+use quorate_state::Message;
+use quorate_state::resource::{EventOutcome, ResourceEvent};
 use tokio::sync::oneshot;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::inbox::Inbox;
 use crate::inbox::question::Question;
@@ -32,9 +35,16 @@ pub enum OperationError {
 
 type Waiting = BTreeMap<OperationNumber, oneshot::Sender<Result<(), String>>>;
 
+/// What a partition did with an event.
+pub type Taken = Result<EventOutcome, EventRefusal>;
+
 /// Who waits for which operation.
 #[derive(Default)]
-pub struct Operations(Mutex<(OperationNumber, Waiting)>);
+pub struct Operations {
+    state: Mutex<(OperationNumber, Waiting)>,
+    /// Events take no place from operators. The connections of the admin listener bound them.
+    events: Mutex<BTreeMap<OperationNumber, oneshot::Sender<Taken>>>,
+}
 
 impl Operations {
     /// Puts an operation to the cluster and waits until it is durable there.
@@ -45,7 +55,7 @@ impl Operations {
     ) -> Result<(), OperationError> {
         let (sender, receiver) = oneshot::channel();
         let number = {
-            let (last, waiting) = &mut *self.0.lock();
+            let (last, waiting) = &mut *self.state.lock();
             waiting.retain(|_, sender| !sender.is_closed());
             if waiting.len() >= OPERATIONS_MAX {
                 return Err(OperationError::Busy);
@@ -80,7 +90,7 @@ impl Operations {
     ) -> Result<Vec<Result<(), OperationError>>, OperationError> {
         let mut receivers = Vec::with_capacity(operations.len());
         {
-            let (last, waiting) = &mut *self.0.lock();
+            let (last, waiting) = &mut *self.state.lock();
             waiting.retain(|_, sender| !sender.is_closed());
             if waiting.len() >= OPERATIONS_MAX {
                 return Err(OperationError::Busy);
@@ -104,9 +114,43 @@ impl Operations {
         timeout(OPERATION_TIMEOUT, all).await.map_err(|_| OperationError::Undecided)
     }
 
+    /// Puts events to their partitions together. Gives what became of each, or `None` if that is not known in time.
+    pub async fn take_events(
+        &self,
+        inbox: &Inbox<Question>,
+        events: Vec<(ResourceEvent, Vec<Message>)>,
+    ) -> Vec<Option<Taken>> {
+        self.events.lock().retain(|_, sender| !sender.is_closed());
+        let mut receivers = Vec::with_capacity(events.len());
+        for (event, messages) in events {
+            let (sender, receiver) = oneshot::channel();
+            let number = {
+                let (last, _) = &mut *self.state.lock();
+                *last += 1;
+                *last
+            };
+            self.events.lock().insert(number, sender);
+            receivers.push(receiver);
+            inbox.report(Event::Operate { number, operation: Operation::TakeEvent(event, messages) });
+        }
+        let (until, mut each) = (Instant::now() + OPERATION_TIMEOUT, Vec::with_capacity(receivers.len()));
+        for receiver in receivers {
+            each.push(timeout_at(until, receiver).await.ok().and_then(Result::ok));
+        }
+        each
+    }
+
+    /// A partition has decided on an event.
+    pub fn event_taken(&self, number: OperationNumber, taken: Taken) {
+        if let Some(waiting) = self.events.lock().remove(&number) {
+            // The asker may have gone.
+            let _told = waiting.send(taken);
+        }
+    }
+
     /// The cluster has decided.
     pub fn decided(&self, number: OperationNumber, outcome: Result<(), String>) {
-        if let Some(waiting) = self.0.lock().1.remove(&number) {
+        if let Some(waiting) = self.state.lock().1.remove(&number) {
             // The asker may have gone.
             let _told = waiting.send(outcome);
         }

@@ -27,7 +27,13 @@ pub enum Lag {
 
 /// All that this node knows.
 pub async fn seen(context: &InquiryContext) -> Result<FlowsSeen, NoAnswer> {
-    Ok(FlowsSeen { sessions: sessions(context, Lag::Wanted).await?, heard: heard(context) })
+    let revision = context.access.definitions.read().revision;
+    Ok(FlowsSeen {
+        sessions: sessions(context, Lag::Wanted).await?,
+        heard: heard(context),
+        template_faults: context.diagnostics.flows.template_faults(revision, context.clock.now()),
+        shortage: context.resources.held_reason(),
+    })
 }
 
 /// What workers have told this node, for every defined flow.

@@ -308,6 +308,10 @@ pub struct FlowsSeen {
     pub sessions: BTreeMap<String, Option<FlowSession>>,
     /// What workers have told it.
     pub heard: BTreeMap<String, Heard>,
+    /// Why a template has failed on an event there lately, by flow.
+    pub template_faults: BTreeMap<String, String>,
+    /// Why the node takes no events.
+    pub shortage: Option<String>,
 }
 
 /// A flow's session.

@@ -157,7 +157,9 @@ impl Daemon {
         let clients = Arc::new(wiring.clients(&booted, telemetry));
         watches.push(runtime.spawn(recheck::run(clients.clone())));
         let (data_dir, log_format) = (config.node.data_dir.clone(), config.log.format);
-        let workers = FlowWorkers { clients: clients.clone(), data_dir, log: source.log, log_format };
+        let key_file = config.secrets.key_file.clone();
+        let workers =
+            FlowWorkers { clients: clients.clone(), data_dir, key_file, log: source.log, log_format };
         let listeners = sockets
             .clients
             .into_iter()

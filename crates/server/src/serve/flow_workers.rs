@@ -19,7 +19,7 @@ use quorate_flow::definition::{Bridge, Flow};
 use quorate_state::CONTROL;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::AsyncWriteExt;
-use tokio::process::{ChildStdin, Command};
+use tokio::process::ChildStdin;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet, spawn_blocking};
@@ -32,11 +32,13 @@ use crate::disk::founding::hex;
 use crate::inbox::question::{Question, ask_own};
 use crate::limits::{FLOW_LEADERLESS_KEPT, FLOW_RESTART_PAUSE, LOOK_EVERY};
 use crate::process::logging::LogLevel;
+use crate::process::program;
 
 /// What the workers are started with.
 pub struct FlowWorkers {
     pub clients: Arc<ClientContext>,
     pub data_dir: PathBuf,
+    pub key_file: Option<PathBuf>,
     pub log: Arc<LogLevel>,
     pub log_format: LogFormat,
 }
@@ -186,7 +188,7 @@ impl FlowWorkers {
             LogFormat::Text => "text",
             LogFormat::Json => "json",
         };
-        let mut command = own_program()?;
+        let mut command = program::child(self.key_file.as_deref())?;
         let flows = match job {
             Job::Table(name) => name,
             Job::Bridges => "--listed",
@@ -194,7 +196,7 @@ impl FlowWorkers {
         command.args(["flow", "run", flows, "--unix"]).arg(socket);
         command.args(["--child", "--log-format", format, "--log-level", &self.log.now().0]);
         let mut hang_up = signal(SignalKind::hangup())?;
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::null()).kill_on_drop(true).spawn()?;
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::null()).spawn()?;
         // `wait` would close it.
         let mut stdin = child.stdin.take();
         let mut listing = std::pin::pin!(async {
@@ -225,7 +227,7 @@ impl Wanted {
                 None => wanted.tables.push(flow.name.clone()),
                 Some(bridge) => {
                     wanted.bridges.push(flow.name.clone());
-                    if let Bridge::Mqtt(mqtt) = bridge {
+                    if let Bridge::Mqtt(mqtt @ MqttBridge { publisher: None, .. }) = bridge {
                         wanted.mqtt.push((flow.name.clone(), mqtt.clone()));
                     }
                 }
@@ -250,13 +252,4 @@ async fn list(stdin: &mut ChildStdin, listed: &mut watch::Receiver<String>) {
             return;
         }
     }
-}
-
-/// This very program, even if a package upgrade has replaced its file.
-fn own_program() -> io::Result<Command> {
-    let path = std::env::current_exe()?;
-    let is_replaced = cfg!(target_os = "linux") && !path.exists();
-    let mut command = Command::new(if is_replaced { Path::new("/proc/self/exe") } else { &path });
-    command.arg0("quorate");
-    Ok(command)
 }

@@ -28,7 +28,7 @@ use crate::inbox::joins::Joins;
 use crate::inbox::operations::Operations;
 use crate::inbox::question::Question;
 use crate::inquiry::context::InquiryContext;
-use crate::limits::WALKS_AT_ONCE_MAX;
+use crate::limits::{SERVER_TESTS_MAX, WALKS_AT_ONCE_MAX};
 use crate::net::peer::Links;
 use crate::peers::inquiries::Inquiries;
 use crate::peers::receiver::PeerContext;
@@ -226,6 +226,8 @@ impl Wiring {
             node_name: config.node.name.as_str().into(),
             backups: Arc::new(Backups::new(settings.clone(), parts)),
             zone: config.node.zone.as_str().into(),
+            key_file: config.secrets.key_file.as_deref().map(Arc::from),
+            server_tests: Arc::new(Semaphore::new(SERVER_TESTS_MAX)),
             process: ProcessFigures {
                 disk: booted.folder.disk.clone(),
                 data_dir: config.node.data_dir.clone(),

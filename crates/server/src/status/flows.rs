@@ -11,11 +11,12 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_api::flows::{FlowCounts, FlowState, Gap, WorkerReport};
+use quorate_state::definitions::Revision;
 use quorate_state::flow::CLIENT_ID_PREFIX;
 use quorate_state::{ConnId, MessagePosition};
 use serde::{Deserialize, Serialize};
 
-use crate::limits::FLOW_TROUBLE_KEPT;
+use crate::limits::{FLOW_TROUBLE_KEPT, TEMPLATE_FAULT_KEPT};
 
 /// The records of all flows.
 #[derive(Default)]
@@ -36,6 +37,8 @@ struct Record {
     /// When it reported last, or ended.
     heard_at: Duration,
     dropped: Option<DroppedRange>,
+    /// The last template that failed on an event: at which revision, when, and why.
+    template_fault: Option<(Revision, Duration, String)>,
 }
 
 /// What the workers of one flow have told one node. It is part of the peer protocol.
@@ -81,6 +84,7 @@ impl FlowRecords {
         self.change(client_id, |record| {
             if record.conn.take_if(|known| *known == conn).is_some() {
                 record.heard_at = now;
+                record.last.iter_mut().for_each(|report| report.connected = false);
             }
         });
     }
@@ -96,6 +100,21 @@ impl FlowRecords {
                 messages: range.messages + 1,
             };
         });
+    }
+
+    /// A template has made no message of an event for this publisher.
+    pub fn template_failed(&self, name: &str, why: String, revision: Revision, now: Duration) {
+        self.records.lock().entry(name.to_owned()).or_default().template_fault = Some((revision, now, why));
+    }
+
+    /// The publishers whose templates have failed lately, with the definitions as they are now.
+    pub fn template_faults(&self, revision: Revision, now: Duration) -> BTreeMap<String, String> {
+        let records = self.records.lock();
+        let faults = records.iter().filter_map(|(name, record)| {
+            let (then, at, why) = record.template_fault.as_ref()?;
+            (*then == revision && now < *at + TEMPLATE_FAULT_KEPT).then(|| (name.clone(), why.clone()))
+        });
+        faults.collect()
     }
 
     /// Takes what was dropped since the last call, and then forgets the flows that are gone.

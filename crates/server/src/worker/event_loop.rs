@@ -195,6 +195,7 @@ impl Worker {
                 | ClientRequest::Unsubscribe { .. }
                 | ClientRequest::Recall { .. }
                 | ClientRequest::Note { .. }
+                | ClientRequest::Claim { .. }
                 | ClientRequest::Release { .. }
                 | ClientRequest::Declined { .. }
                 | ClientRequest::Received { .. }
@@ -352,6 +353,7 @@ impl Worker {
             }
             Action::Operated { number, outcome } => self.context.operations.decided(number, outcome),
             Action::Dropped(reason, count) => self.context.metrics.dropped(reason, count),
+            Action::EventTaken { number, outcome } => self.context.operations.event_taken(number, outcome),
             Action::FlowDropped { client_id, position } => {
                 self.context.diagnostics.flows.dropped(client_id.as_str(), position)
             }

@@ -300,6 +300,7 @@ impl World {
                 // The process is in our hands: what follows is for a moment when it is not.
                 self.schedule(Duration::ZERO, Occurrence::BackupAnswered(number, outcome));
             }
+            Action::EventTaken { outcome, .. } => self.note(|| format!("event {outcome:?}")),
             Action::FlowDropped { client_id, position } => {
                 self.note(|| format!("{client_id} dropped {position}"))
             }

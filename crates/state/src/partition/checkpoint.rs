@@ -20,6 +20,7 @@ use crate::joined_shares::JoinedShares;
 use crate::partition::{NO_ROUTE, Partition};
 use crate::queue::Queue;
 use crate::record::{Changes, Key, KeyReader, RECORD_VERSION, RestoreError, kind};
+use crate::resource::Mark;
 use crate::session::{Session, Subscription, dirty};
 use crate::share::Share;
 use crate::subscription::Subscribers;
@@ -129,6 +130,11 @@ impl Partition {
                     .filter_map(|(id, flow)| Some((session_key(kind::FLOW_NOTE, id), flow.note_record()?))),
             )
             .chain(self.taken.records().map(|(block, content)| (taken_key(block), content)))
+            .chain(flows().flat_map(|(id, flow)| {
+                flow.resources
+                    .iter()
+                    .map(move |(resource, mark)| (resource_key(id, *resource), mark.record()))
+            }))
     }
 
     /// A number that is equal for equal states, whatever checkpoints they went through. Reads the whole state.
@@ -270,6 +276,12 @@ impl Partition {
                 let flow = self.owner_of(kind, session)?.flow.as_mut();
                 flow.ok_or(RestoreError::Orphan { kind, session })?.note = note;
             }
+            kind::RESOURCE => {
+                let (kind, session) = (kind::RESOURCE, SessionId(key.u64()?));
+                let flow = self.owner_of(kind, session)?.flow.as_mut();
+                let resources = &mut flow.ok_or(RestoreError::Orphan { kind, session })?.resources;
+                resources.insert(key.u64()?, Mark::of_record(content).map_err(bad)?);
+            }
             kind::TAKEN => {
                 if !self.taken.restore(BlockKey { end_s: key.u64()?, number: key.u32()? }, content) {
                     return Err(bad(DecodeError::Order { at: 0 }));
@@ -357,7 +369,8 @@ pub(super) fn session_keys(session: &Session) -> Vec<Vec<u8>> {
     let single = kinds.into_iter().map(|kind| session_key(kind, id));
     let flow = session.flow.iter().flat_map(|flow| {
         let single = [kind::FLOW, kind::FLOW_NOTE].map(|kind| session_key(kind, id));
-        flow.covered().map(|topic| covered_key(id, topic)).chain(single)
+        let resources = flow.resources.keys().map(|resource| resource_key(id, *resource));
+        flow.covered().map(|topic| covered_key(id, topic)).chain(single).chain(resources)
     });
     single.chain(session.queue.stored_blocks().map(|number| block_key(id, number))).chain(flow).collect()
 }
@@ -395,6 +408,9 @@ fn session_changes(session: &mut Session, changes: &mut Changes) {
             changes.push((session_key(kind::FLOW_NOTE, id), flow.note_record()));
         }
         changes.extend(flow.take_unsaved().iter().map(|topic| (covered_key(id, topic), Some(vec![1]))));
+        for resource in std::mem::take(&mut flow.unsaved_resources) {
+            changes.push((resource_key(id, resource), flow.resources.get(&resource).map(Mark::record)));
+        }
     }
     if what & dirty::QUEUE != 0 {
         session.queue.changes(|number, content| changes.push((block_key(id, number), content)));
@@ -487,6 +503,10 @@ fn subscription_key(session: SessionId, filter: &str) -> Vec<u8> {
 
 pub(super) fn covered_key(session: SessionId, topic: &str) -> Vec<u8> {
     Key::new(kind::FLOW_COVERED).u64(session.0).text(topic).finish()
+}
+
+fn resource_key(session: SessionId, resource: u64) -> Vec<u8> {
+    Key::new(kind::RESOURCE).u64(session.0).u64(resource).finish()
 }
 
 fn taken_key(block: BlockKey) -> Vec<u8> {

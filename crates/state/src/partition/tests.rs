@@ -19,6 +19,7 @@ mod hold;
 mod limits;
 mod once;
 mod random;
+mod resource;
 mod share;
 mod share_random;
 mod walk;

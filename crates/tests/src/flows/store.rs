@@ -81,6 +81,11 @@ impl ObjectStore {
         format!(r#"archive = {{ {place}, key = "file:{files}/key", endpoint = "{}" }}"#, self.endpoint())
     }
 
+    /// Its port on 127.0.0.1.
+    pub fn port(&self) -> u16 {
+        self.folder.port
+    }
+
     /// Sends it a signal by name, such as `STOP` or `CONT`.
     ///
     /// # Errors

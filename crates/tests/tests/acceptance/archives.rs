@@ -9,6 +9,7 @@ use quorate_codec::QoS;
 use quorate_tests::access::Administer;
 use quorate_tests::device::{Device, message};
 use quorate_tests::flows::{Database, ObjectStore, Postgres, StoreKind, process};
+use quorate_tests::relay::Relay;
 use quorate_tests::{Cluster, let_pass, pause, wait_at_most};
 use serde_json::Value;
 
@@ -168,7 +169,10 @@ fn rates_of_an_archive() {
     for _ in 0..size("QUORATE_ROUNDS", 5) {
         let Some(store) = ObjectStore::start("archive-rates", StoreKind::S3).unwrap() else { return };
         let cluster = Cluster::start("archive-rates", 3).unwrap();
-        cluster.apply_flow("n", &format!("{FROM}\n{}\npaused = true", store.archive())).unwrap();
+        let distant = Relay::start(0, store.port()).unwrap();
+        distant.delay_answers(20);
+        let archive = store.archive().replace(&format!(":{}", store.port()), &format!(":{}", distant.port()));
+        cluster.apply_flow("n", &format!("{FROM}\n{archive}\npaused = true")).unwrap();
         let publisher = Device::start("publisher", &cluster.ports_from(0), &[]).unwrap();
         (0..count).for_each(|n| publisher.publish(message("n/a", payload(n)), QoS::AtLeastOnce));
         wait_at_most(PATIENCE, "the backlog", || (publisher.open() == 0).then_some(())).unwrap();
@@ -186,7 +190,7 @@ fn rates_of_an_archive() {
         assert_each_once_in_order(&database, "n", count);
     }
     println!(
-        "rates_of_an_archive: {count} messages of 128 bytes; {}/s into moto, {} rows/s replayed into PostgreSQL",
+        "rates_of_an_archive: {count} messages of 128 bytes; {}/s into moto behind 20 ms, {} rows/s replayed into PostgreSQL",
         spread(stored, 0),
         spread(replayed, 0)
     );

@@ -22,6 +22,7 @@ mod logins;
 mod membership;
 mod memory;
 mod minority;
+mod publisher;
 mod readiness;
 mod rescue;
 mod retained;

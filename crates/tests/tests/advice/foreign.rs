@@ -16,8 +16,8 @@ use quorate_tests::binary;
 
 use crate::operator::Running;
 use crate::{
-    Scenario, access, archive_tour, flow_tour, front_door, http_publish, machine, programs, recovery,
-    runs_by_default, setup, sources, systemd, tour,
+    Scenario, access, archive_tour, flow_tour, front_door, http_publish, machine, programs, publisher_tour,
+    recovery, runs_by_default, setup, sources, systemd, tour,
 };
 
 const SCENARIOS: &[&Scenario] = &[
@@ -43,6 +43,7 @@ const SCENARIOS: &[&Scenario] = &[
     &programs::REVOCATION,
     &programs::SECRETS,
     &programs::SUBSCRIBER,
+    &publisher_tour::TOUR,
     &recovery::DOWNLOAD,
     &recovery::SET_ASIDE,
     &setup::TOKEN,

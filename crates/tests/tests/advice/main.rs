@@ -21,6 +21,7 @@ mod maintenance;
 mod membership;
 mod operator;
 mod programs;
+mod publisher_tour;
 mod recovery;
 mod setup;
 mod sources;

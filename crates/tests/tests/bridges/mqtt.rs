@@ -175,6 +175,31 @@ fn remote_gets_a_message_only_when_the_archive_has_it() {
     let verified =
         pair.cluster.run(&format!("flow verify hq --admin http://{}", pair.cluster.admin_address()));
     assert!(verified.unwrap().contains("with 1,500 messages, 0 faults"));
+
+    // A replay reaches only the remote, and a second one does not find the first in the archive.
+    let (admin, port) = (pair.cluster.admin_address(), pair.cluster.node(0).mqtt_port);
+    for round in [2, 3] {
+        pair.cluster
+            .run(&format!(
+                "flow replay hq --yes --label {round} --admin http://{admin} --broker 127.0.0.1:{port}"
+            ))
+            .unwrap();
+        pair.cluster.wait_flow_dry("hq").unwrap();
+        pair.there.wait_received(round * 1500).unwrap();
+    }
+    assert!(payloads(&pair.there, "up/n") == [&numbers[..]; 3].concat());
+    assert_eq!(payloads(&pair.here, "up/n").len(), 1500);
+}
+
+#[test]
+fn message_above_mosquittos_size_limit_becomes_a_dead_letter() {
+    let Some(pair) = Pair::start("bridge-size", "message_size_limit 10") else { return };
+    pair.bridge("version = \"5\"", UP_AND_DOWN);
+    for qos in [QoS::AtLeastOnce, QoS::ExactlyOnce] {
+        pair.here.publish(message("up/large", "more than ten bytes"), qos);
+    }
+    pair.flush(0);
+    pair.cluster.wait_flow("hq", "to keep both", |status| status.dead_letters == Some(2)).unwrap();
 }
 
 #[test]

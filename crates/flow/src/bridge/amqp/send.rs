@@ -7,6 +7,7 @@
 use std::collections::VecDeque;
 use std::convert::Infallible;
 
+use quorate_api::flows::Cause;
 use quorate_api::flows::FlowState;
 use tokio::time::Instant;
 
@@ -57,7 +58,7 @@ pub async fn run(session: &mut Session<'_>, target: &AmqpTarget, port: &Port<'_>
         && fault.is_about_size()
         && let Some(largest) = sender.unsettled.iter().rev().max_by_key(|sent| sent.bytes)
     {
-        port.settle(largest.ticket, Fate::Refused(format!("the peer {what} ({fault})")));
+        port.settle(largest.ticket, Fate::Refused(Cause::Size, format!("the peer {what} ({fault})")));
         if sender.put_off.is_none() {
             return End::Oversized;
         }
@@ -91,10 +92,10 @@ impl Sender<'_, '_> {
             let bytes = encoded.len();
             if let Some(most) = self.target.payload_bytes_max.filter(|most| payload > *most as usize) {
                 let why = format!("its payload has {payload} bytes, and `payload_bytes_max` is {most}");
-                self.port.settle(ticket, Fate::Refused(why));
+                self.port.settle(ticket, Fate::Refused(Cause::Broker, why));
             } else if let Some(most) = session.message_bytes_max().filter(|most| bytes as u64 > *most) {
                 let why = format!("it has {bytes} bytes, and the peer's max-message-size is {most}");
-                self.port.settle(ticket, Fate::Refused(why));
+                self.port.settle(ticket, Fate::Refused(Cause::Broker, why));
             } else {
                 self.unsettled.push_back(Sent { id: session.send(encoded), ticket, bytes });
             }
@@ -114,7 +115,9 @@ impl Sender<'_, '_> {
         let fate = match outcome {
             Outcome::Accepted => Ok(Fate::Taken),
             Outcome::Rejected(fault) if fault.is_passing() => Err(format!("has put off a message ({fault})")),
-            Outcome::Rejected(fault) => Ok(Fate::Refused(format!("the peer has rejected it ({fault})"))),
+            Outcome::Rejected(fault) => {
+                Ok(Fate::Refused(Cause::Broker, format!("the peer has rejected it ({fault})")))
+            }
             Outcome::Returned => {
                 Err("has given a message back; check that `address` leads to a queue".to_owned())
             }

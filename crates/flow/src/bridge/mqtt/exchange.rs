@@ -9,17 +9,18 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 
+use quorate_api::flows::Cause;
 use quorate_client::{ClientError, Connection, acknowledgement, name, publish_qos, topic_name};
 use quorate_codec::{
     Ack, ConnAck, Packet, PacketId, ProtocolVersion, Publish, PublishQoS, QoS, ReasonCode, Text,
 };
 use tokio::time::Instant;
 
-use super::cloud;
 use super::echoes::Echoes;
 use super::login::receive_max;
 use super::receipts::Receipts;
 use super::schedule::Schedule;
+use super::{cause, cloud};
 use crate::bridge::copies::{Content, Link};
 use crate::bridge::limits::{ATTEMPT_PAUSE_MAX, MQTT_CLOSINGS_MAX, MQTT3_INFLIGHT};
 use crate::bridge::outbox::{Outgoing, Ticket};
@@ -187,7 +188,7 @@ impl<'a> Exchange<'a> {
             [ticket] if *messages > 0 && *closings + 1 >= MQTT_CLOSINGS_MAX => {
                 let why =
                     format!("the remote ended {MQTT_CLOSINGS_MAX} connections upon this message: {error}");
-                port.settle(ticket, Fate::Refused(why));
+                port.settle(ticket, Fate::Refused(cause::of_connection(error), why));
                 (*messages, *closings) = (*messages - 1, 0);
             }
             [_] if *messages > 0 => *closings += 1,
@@ -241,8 +242,10 @@ impl<'a> Exchange<'a> {
             self.inflight.remove(&ack.packet_id);
         }
         *self.suspicion = Suspicion { messages: self.suspicion.messages.saturating_sub(1), closings: 0 };
-        let refusal =
-            || Fate::Refused(format!("the remote refused it: {} {words}", ack.reason).trim_end().to_owned());
+        let refusal = || {
+            let why = format!("the remote refused it: {} {words}", ack.reason);
+            Fate::Refused(cause::of_refusal(ack.reason), why.trim_end().to_owned())
+        };
         port.settle(ticket, if ack.reason.is_failure() { refusal() } else { Fate::Taken });
         Ok(())
     }
@@ -393,16 +396,21 @@ impl<'a> Exchange<'a> {
 
     /// The PUBLISH for the remote with its packet identifier, or why there is none.
     fn packet(&mut self, message: Outgoing, now: Instant) -> Result<(Packet, Option<PacketId>), Fate> {
-        let Outgoing { topic, qos, dup, is_resent, retain, id, via, link, mut properties, payload } = message;
-        let mapped = self.bridge.outbound().find_map(|rule| Some((rule.to_remote(&topic)?, rule.qos)));
+        let Outgoing { topic, qos, dup, is_resent, retain, id, via, link, event, mut properties, payload } =
+            message;
+        let unfit = |why| Fate::Refused(Cause::Template, why);
+        let mapped = match event {
+            Some((tag, _)) => Some((topic.as_str().to_owned(), tag.qos)),
+            None => self.bridge.outbound().find_map(|rule| Some((rule.to_remote(&topic)?, rule.qos))),
+        };
         let (remote, most) =
-            mapped.ok_or_else(|| Fate::Refused("no topic of the flow matches it any more".to_owned()))?;
-        let remote = topic_name(&remote).map_err(Fate::Refused)?;
+            mapped.ok_or_else(|| unfit("no topic of the flow matches it any more".to_owned()))?;
+        let remote = topic_name(&remote).map_err(unfit)?;
         if let Some(most) = self.bridge.payload_bytes_max.filter(|most| payload.len() > *most as usize) {
-            return Err(Fate::Refused(format!(
-                "its payload has {} bytes, and the remote takes {most}",
-                payload.len()
-            )));
+            return Err(Fate::Refused(
+                Cause::Size,
+                format!("its payload has {} bytes, and the remote takes {most}", payload.len()),
+            ));
         }
         if self
             .bounds
@@ -421,20 +429,24 @@ impl<'a> Exchange<'a> {
         }
         let level = qos.level().min(most).min(self.bounds.qos);
         let qos = qos.packet_id().map_or(PublishQoS::AtMostOnce, |packet_id| publish_qos(level, packet_id));
-        let properties = (self.bridge.version == ProtocolVersion::V5 || self.bridge.is_hub()).then(|| {
+        // An event is a new message, and has not been anywhere.
+        let has_properties =
+            event.is_none() && (self.bridge.version == ProtocolVersion::V5 || self.bridge.is_hub());
+        let properties = has_properties.then(|| {
             properties.user_properties.push((Text::from_static(VIA), via));
             properties.user_properties.extend(id.map(|id| (Text::from_static(ID), id)));
             Box::new(properties)
         });
         let (dup, retain) = (dup && level != QoS::AtMostOnce, retain && self.bounds.retains);
         let publish = Publish { dup, qos, retain, topic: Some(remote), properties, payload };
-        let packet = Packet::Publish(cloud::outbound(self.bridge, publish).map_err(Fate::Refused)?);
+        let packet = Packet::Publish(cloud::outbound(self.bridge, publish).map_err(unfit)?);
         let bytes = quorate_codec::encoded_len(&packet, self.bridge.version)
-            .map_err(|error| Fate::Refused(error.to_string()))?;
+            .map_err(|error| Fate::Refused(Cause::Size, error.to_string()))?;
         match self.bounds.packet_bytes {
-            Some(most) if bytes > most as usize => {
-                Err(Fate::Refused(format!("its packet has {bytes} bytes, and the remote takes {most}")))
-            }
+            Some(most) if bytes > most as usize => Err(Fate::Refused(
+                Cause::Size,
+                format!("its packet has {bytes} bytes, and the remote takes {most}"),
+            )),
             Some(_) | None => Ok((packet, qos.packet_id())),
         }
     }

@@ -7,11 +7,13 @@ use std::error::Error;
 
 use bytes::Bytes;
 use jiff::Timestamp;
+use quorate_api::flows::Cause;
 use quorate_client::{CONNECT_WAIT_MAX, ClientError, ClientTls, Connection, Dialled, Route, text};
 use quorate_codec::{ConnAck, Connect, ProtocolVersion, QoS, ReasonCode, Text};
 use rustls::{AlertDescription, CertificateError};
 
 use super::bag::escaped;
+use super::cause::{self, Failure};
 use super::signature::{self, EMPTY_BODY, Presigning};
 use crate::bridge::courier::Setback;
 use crate::bridge::limits::{MQTT_RECEIVE_MAX, MQTT_RECEIVE_MAX_QOS_2};
@@ -36,6 +38,7 @@ pub struct Login<'a> {
     /// What a WebSocket asks for. It may hold a signature.
     path: String,
     connect: Connect,
+    advises: bool,
 }
 
 impl<'a> Login<'a> {
@@ -44,13 +47,24 @@ impl<'a> Login<'a> {
         bridge: &'a MqttBridge,
         address: &'a Endpoint,
         client_id: &str,
-    ) -> Result<Login<'a>, Setback> {
-        let profile = bridge.profile.as_ref();
+    ) -> Result<Login<'a>, Failure> {
         let tls = if address.scheme.is_tls {
-            Some(ClientTls::new(tls::config(&bridge.tls_for(address)).await?))
+            Some(ClientTls::new(
+                tls::config(&bridge.tls_for(address)).await.map_err(Failure::of(Cause::Certificate))?,
+            ))
         } else {
             None
         };
+        Login::with(bridge, address, client_id, tls).map_err(Failure::of(Cause::Credentials))
+    }
+
+    fn with(
+        bridge: &'a MqttBridge,
+        address: &'a Endpoint,
+        client_id: &str,
+        tls: Option<ClientTls>,
+    ) -> Result<Login<'a>, Setback> {
+        let profile = bridge.profile.as_ref();
         let (username, password) = match profile {
             Some(Profile::AzureIotHub(device)) => (
                 Some(format!("{}/{}/?api-version={HUB_API_VERSION}", address.host, device.id)),
@@ -87,11 +101,11 @@ impl<'a> Login<'a> {
             authentication_method: None,
             authentication_data: None,
             user_properties: Vec::from_iter(
-                (bridge.version == ProtocolVersion::V5 && profile.is_none())
+                (bridge.version == ProtocolVersion::V5 && profile.is_none() && bridge.publisher.is_none())
                     .then(|| (Text::from_static(CLUSTER), Text::from_static("1"))),
             ),
         };
-        Ok(Login { address, profile, tls, path, connect })
+        Ok(Login { address, profile, tls, path, connect, advises: bridge.publisher.is_none() })
     }
 
     /// The same, for a connection that leaves nothing behind.
@@ -101,7 +115,7 @@ impl<'a> Login<'a> {
     }
 
     /// Gets as far as just before CONNECT.
-    pub async fn dial(&self) -> Result<Dialled, Setback> {
+    pub async fn dial(&self) -> Result<Dialled, Failure> {
         let route = Route::direct(self.address.address());
         let mut dialled = Dialled::open(&route, self.tls.as_ref(), CONNECT_WAIT_MAX).await;
         if self.address.scheme.has_path
@@ -109,18 +123,32 @@ impl<'a> Login<'a> {
         {
             dialled = socket.upgrade(&host_header(self.address), &self.path, CONNECT_WAIT_MAX).await;
         }
-        dialled.map_err(|error| self.setback(&error))
+        match dialled {
+            Ok(dialled) => Ok(dialled),
+            Err(error) => {
+                Err(Failure { cause: cause::of_dial(self.address, &error).await, ..self.failure(&error) })
+            }
+        }
     }
 
     pub async fn connect(&self, dialled: Dialled) -> Result<(Connection, ConnAck), ClientError> {
         dialled.connect(&self.connect, CONNECT_WAIT_MAX).await
     }
 
-    /// What an error before CONNACK means for the bridge, with advice where there is some.
-    pub fn setback(&self, error: &ClientError) -> Setback {
+    /// What an error before CONNACK means.
+    pub fn failure(&self, error: &ClientError) -> Failure {
+        let is_of_version =
+            matches!(error, ClientError::Refused { reason: ReasonCode::UNSUPPORTED_PROTOCOL_VERSION, .. });
+        Failure { cause: cause::of_connection(error), setback: self.setback(error), is_of_version }
+    }
+
+    /// With advice where there is some. A publisher's settings have other names, so `quorate doctor` advises on those.
+    fn setback(&self, error: &ClientError) -> Setback {
         let address = self.address;
-        let lasting = |mend: &str| Setback::Lasting(format!("{}; {mend}", told(address, error)));
-        let away = |mend: &str| Setback::Away(format!("{}; {mend}", told(address, error)));
+        let advised = |mend: &str| {
+            told(address, error) + &if self.advises { format!("; {mend}") } else { String::new() }
+        };
+        let (lasting, away) = (|mend| Setback::Lasting(advised(mend)), |mend| Setback::Away(advised(mend)));
         let credentials = match self.profile {
             None => "check the flow's credentials, and its rights at the remote",
             Some(Profile::AwsIot(Some(_))) => {

@@ -50,6 +50,7 @@ impl Bench {
             receive_max,
             packet_bytes_max: 4096,
             hands_through: true,
+            retries: None,
         };
         Bench { relay: Relay::new(terms), now: Instant::now(), published: Vec::new() }
     }
@@ -115,13 +116,13 @@ fn unsettled_messages_and_releases_come_again_in_order_after_a_rewind() {
     }
     let [(first, _), _, (stale, _)] = [(); 3].map(|()| bench.next());
     assert_eq!(bench.said(), "");
-    bench.relay.settle(first, Fate::Taken);
+    bench.relay.settle(first, Fate::Taken, Instant::now());
     assert_eq!(bench.said(), "PUBREC-1");
     bench.handle(Packet::PubRel(acknowledgement(id(1))));
     assert_eq!(bench.relay.next_release(), Some(id(1)));
 
     assert!(bench.relay.rewind());
-    bench.relay.settle(stale, Fate::Taken);
+    bench.relay.settle(stale, Fate::Taken, Instant::now());
     bench.relay.released(id(1));
     assert_eq!(bench.said(), "", "the old connection's words count no more");
     let again =
@@ -159,7 +160,7 @@ fn refused_message_is_acknowledged_when_its_letter_is_durable_and_can_be_sent_ag
     let mut bench = Bench::new(100, None);
     bench.deliver("a", PublishQoS::AtLeastOnce(id(1)), with(&[("unit", "K"), (VIA, "00000000000000cd")]));
     let (ticket, original) = bench.next();
-    bench.relay.settle(ticket, Fate::Refused("too large".to_owned()));
+    bench.relay.settle(ticket, Fate::Refused(Cause::Size, "too large".to_owned()), Instant::now());
     assert_eq!(bench.said(), "dead/f");
     bench.answer("dead/f", ReasonCode::QUOTA_EXCEEDED);
     assert!(bench.said().is_empty() && bench.relay.refusal().unwrap().contains("dead list f"));
@@ -172,7 +173,7 @@ fn refused_message_is_acknowledged_when_its_letter_is_durable_and_can_be_sent_ag
     assert_eq!(bench.next().1, original);
     bench.deliver("dead/other", PublishQoS::AtLeastOnce(id(2)), bench.last_properties());
     let (ticket, _) = bench.next();
-    bench.relay.settle(ticket, Fate::Refused("too large".to_owned()));
+    bench.relay.settle(ticket, Fate::Refused(Cause::Size, "too large".to_owned()), Instant::now());
     assert_eq!(bench.said(), "PUBACK-2", "a letter makes no other letter");
 }
 

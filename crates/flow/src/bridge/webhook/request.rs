@@ -267,6 +267,7 @@ mod tests {
     fn post(url: &str, topic: &str, properties: PublishProperties) -> Result<Post, String> {
         let mut author = Author::new("hook", Session { history: History(1), partition: 2, epoch: 3 }, false);
         let parcel = author.parcel(Outgoing {
+            event: None,
             topic: topic_name(topic).unwrap(),
             qos: PublishQoS::AtMostOnce,
             dup: false,

@@ -1,10 +1,12 @@
 //! The document of a flow, and the sessions that it asks for.
 //!
 //! Does not: know the keys; `quorate_flow::definition` does.
-//! Invariants: a document without `paused` keeps the stored value, so applying a file never resumes a flow by accident.
+//! Invariants: a document without `paused` keeps the stored value, so applying a file never resumes a flow by accident. A sealed
+//! password is never shown, and what is shown for it keeps the stored one.
 
 use quorate_codec::{Text, TopicFilter};
 use quorate_flow::definition::limits::FLOW_DOCUMENT_BYTES_MAX;
+use quorate_flow::definition::mqtt::SEALED;
 use quorate_flow::definition::{Bridge, Flow, Full, Problem};
 use quorate_flow::letter;
 use quorate_node::client::FlowEntry;
@@ -17,12 +19,14 @@ use crate::access::documents::subject::plain;
 /// The kind of these definitions.
 pub const KIND: &str = "flow";
 
+const PASSWORD: &str = "/remote/password";
+
 /// A flow with its document.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FlowDefinition {
     /// What it means.
     pub flow: Flow,
-    /// What is stored and shown.
+    /// What is stored.
     pub document: Value,
     /// What a worker's connection needs.
     pub entry: FlowEntry,
@@ -56,6 +60,17 @@ pub fn read(name: &str, document: &Value, stored: Option<&Value>) -> Read<FlowDe
             !(matches!(key.as_str(), "paused" | "ending") && *value == Value::Bool(false))
         });
     }
+    if let Some(password) = document.pointer_mut(PASSWORD).filter(|password| **password == SEALED) {
+        let Some(kept) = stored.and_then(|stored| stored.pointer(PASSWORD)).filter(|kept| is_sealed(kept))
+        else {
+            let hint = "write \"env:NAME\" or \"file:PATH\", or remove the key and save the password with PUT /mqtt/servers/ID";
+            return Err(Flaw::new("the cluster has no sealed password to keep", hint)
+                .under("password")
+                .under("remote")
+                .into());
+        };
+        password.clone_from(kept);
+    }
     document.sort_all_objects();
     let flow =
         Flow::read(name, &document).map_err(|problems| problems.into_iter().map(flaw).collect::<Vec<_>>())?;
@@ -76,6 +91,15 @@ pub fn read(name: &str, document: &Value, stored: Option<&Value>) -> Read<FlowDe
     Ok(FlowDefinition { entry: entry(&flow, json), dead_entry, flow, document })
 }
 
+/// A stored document without its sealed password.
+pub fn shown(document: &Value) -> Value {
+    let mut document = document.clone();
+    if let Some(password) = document.pointer_mut(PASSWORD).filter(|password| is_sealed(password)) {
+        *password = SEALED.into();
+    }
+    document
+}
+
 /// What a flow asks of its session.
 pub fn terms(flow: &Flow) -> FlowTerms {
     let topics = flow.topics.iter().filter(|_| !flow.ending).cloned();
@@ -86,9 +110,13 @@ pub fn terms(flow: &Flow) -> FlowTerms {
             messages_max: flow.backlog.messages.map(u64::from),
             drops: flow.backlog.full == Full::Drop,
         },
-        kind: flow
-            .bridge()
-            .map_or(FlowKind::Table, |bridge| FlowKind::Bridge { exactly_once: bridge.is_exactly_once() }),
+        kind: match (flow.bridge(), flow.publisher()) {
+            (None, _) => FlowKind::Table,
+            (Some(bridge), None) => FlowKind::Bridge { exactly_once: bridge.is_exactly_once() },
+            // It takes no more events, and sends those that it has.
+            (_, Some(_)) if flow.ending => FlowKind::Bridge { exactly_once: true },
+            (_, Some(_)) => FlowKind::Publisher,
+        },
     }
 }
 
@@ -104,15 +132,22 @@ fn entry(flow: &Flow, document: Text) -> FlowEntry {
         entry.publishes = bridge.inbound_filters();
         entry.publishes.extend(filter(&letter::topic(&flow.name)));
         if let Bridge::Mqtt(mqtt) = bridge {
-            (entry.is_mqtt_bridge, entry.replaces) = (true, mqtt.replaces.as_deref().map(Box::from));
+            (entry.is_mqtt_bridge, entry.replaces) =
+                (mqtt.publisher.is_none(), mqtt.replaces.as_deref().map(Box::from));
         }
     }
     entry
 }
 
-/// Where a bridge takes dead letters back, unless it is ending.
+/// Where a bridge takes dead letters back, unless it is ending. At a publisher, one would follow the event that it was given up for.
 fn retry_filter(flow: &Flow) -> Option<TopicFilter> {
-    flow.bridge().filter(|_| !flow.ending).and_then(|_| filter(&letter::retry_topic(&flow.name)))
+    flow.bridge()
+        .filter(|_| !flow.ending && flow.publisher().is_none())
+        .and_then(|_| filter(&letter::retry_topic(&flow.name)))
+}
+
+fn is_sealed(password: &Value) -> bool {
+    password.as_str().is_some_and(|text| text.starts_with(SEALED))
 }
 
 fn filter(topic: &str) -> Option<TopicFilter> {
@@ -170,6 +205,15 @@ mod tests {
         let FlowDefinition { flow, dead_entry, .. } = read("f", &document, None).unwrap();
         assert!(terms(&flow).filters.is_empty() && dead_entry.unwrap().publishes.is_empty());
         assert_eq!(texts(&dead_terms(&flow).filters), ["dead/f"]);
+    }
+
+    #[test]
+    fn sealed_password_is_not_shown_and_survives_what_was_shown() {
+        let stored = json!({ "remote": { "mqtt": "tcp://h", "password": "sealed:marked" }, "publisher": { "name": "a" } });
+        let shown = shown(&stored);
+        assert!(!shown.to_string().contains("marked"));
+        assert_eq!(read("server-1", &shown, Some(&stored)).unwrap().document, stored);
+        assert_eq!(read("server-1", &shown, None).unwrap_err()[0].path, ["remote", "password"]);
     }
 
     #[test]

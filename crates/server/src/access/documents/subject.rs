@@ -12,7 +12,7 @@ use quorate_state::definitions::DefinitionKey;
 use quorate_state::limits::DEFINITION_KEY_BYTES_MAX;
 
 use crate::access::documents::fields::Flaw;
-use crate::access::documents::topic;
+use crate::access::documents::{resource, topic};
 
 /// What a document defines.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,6 +35,8 @@ pub enum Subject {
     Token(Name),
     /// A flow. Reading its document checks its name.
     Flow(String),
+    /// A resource of the publisher.
+    Resource(u64),
 }
 
 impl Subject {
@@ -56,6 +58,7 @@ impl Subject {
             "issuer" => Subject::Issuer(plain(name)?),
             "token" => Subject::Token(plain(name)?),
             "flow" => Subject::Flow(name.to_owned()),
+            resource::KIND => Subject::Resource(resource::id(name)?),
             _ => return Err(unknown_kind(kind)),
         })
     }
@@ -74,6 +77,7 @@ impl Subject {
             Subject::Issuer(name) => ("issuer", name.to_string()),
             Subject::Token(name) => ("token", name.to_string()),
             Subject::Flow(name) => ("flow", name.clone()),
+            Subject::Resource(id) => (resource::KIND, id.to_string()),
         };
         DefinitionKey { kind: Text::from_static(kind), name: Text::parse(&name).unwrap_or_default() }
     }

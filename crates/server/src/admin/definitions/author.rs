@@ -136,8 +136,11 @@ mod tests {
         tokens: &[(&str, Option<AdminToken>)],
     ) -> String {
         let tokens = tokens.iter().map(|(name, token)| (name.parse().unwrap(), token.clone())).collect();
-        let changes =
-            Meanings { policy: Changes { mode: modes.1, ..Changes::default() }, tokens, flows: Vec::new() };
+        let changes = Meanings {
+            policy: Changes { mode: modes.1, ..Changes::default() },
+            tokens,
+            ..Meanings::default()
+        };
         let checked = author.check_lockout(&with_ada(modes.0), &changes, NOW);
         checked.err().map(|error| error.detail().code.clone()).unwrap_or_default()
     }

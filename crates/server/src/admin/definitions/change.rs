@@ -19,7 +19,7 @@ use crate::access::wall_time;
 use crate::admin::definitions::author::Author;
 use crate::admin::definitions::limits::{DEFINITION_PROBLEMS_MAX, DEFINITIONS_RETRY_TIMEOUT};
 use crate::admin::definitions::plan::{Base, Hashed, Plan, Request};
-use crate::admin::definitions::{flows, passwords, purge, read, summary};
+use crate::admin::definitions::{flows, passwords, purge, read, resources, summary};
 use crate::admin::error::{ApiError, off_thread};
 use crate::admin::state::AdminState;
 use crate::inbox::operations::OperationError;
@@ -119,6 +119,7 @@ async fn attempt(
             }
             let mut problems = plan.problems(&request, &base, &definitions.policy);
             problems.extend(flows::problems(&plan, &request, &definitions));
+            problems.extend(resources::problems(&plan, &definitions));
             let checked = check(problems)
                 .and_then(|()| author.check_lockout(&definitions, &plan.meanings, wall_time()));
             (checked, flows::sessions(&plan, &request, &definitions))

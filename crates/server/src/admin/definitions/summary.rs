@@ -12,8 +12,8 @@ use serde_json::{Map, Value};
 use crate::admin::definitions::limits::CHANGE_SUMMARY_BYTES_MAX;
 use crate::admin::definitions::plan::Base;
 
-const KINDS_BY_WEIGHT: [&str; 9] =
-    ["policy", "token", "issuer", "flow", "grant", "role", "topic", "ban", "user"];
+const KINDS_BY_WEIGHT: [&str; 10] =
+    ["policy", "token", "issuer", "flow", "resource", "grant", "role", "topic", "ban", "user"];
 
 /// A summary such as `changed role sensor (rules); added user bob`.
 pub fn of(edits: &[Edit], base: &Base) -> String {

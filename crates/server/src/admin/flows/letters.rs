@@ -57,7 +57,7 @@ pub async fn list(
 ), request_body = LetterChoice, responses(
     (status = 200, description = "What became of them", body = LettersSettled),
     (status = 404, description = "There is no such flow", body = ErrorBody),
-    (status = 409, description = "The flow is no bridge, or is ending", body = ErrorBody),
+    (status = 409, description = "The flow is no bridge, is a publisher, or is ending", body = ErrorBody),
     (status = 503, description = "Another request has the letters, or their partition does not answer", body = ErrorBody)
 ))]
 pub async fn retry(
@@ -71,6 +71,11 @@ pub async fn retry(
             "a retry takes no `ids`",
             "use `after` and `limit`",
         ));
+    }
+    if admin.access.definitions.read().flows.get(&name).is_some_and(|flow| flow.publisher().is_some()) {
+        let message =
+            format!("flow {name} is a publisher: each of its dead letters would follow a later event");
+        return Err(ApiError::conflict("flow_publisher", message, "post a new event, and drop the letters"));
     }
     if admin.access.definitions.read().flows.get(&name).is_some_and(|flow| flow.ending) {
         let message = format!("flow {name} is being removed, and takes no messages");

@@ -19,10 +19,12 @@ use crate::status::metrics::catalog::{self, Metric};
 
 /// What the metrics need of a definition.
 #[derive(Clone, Copy)]
+#[allow(clippy::struct_excessive_bools)] // They are independent facts.
 struct Defined {
     is_paused: bool,
     is_bridge: bool,
     has_archive: bool,
+    is_publisher: bool,
 }
 
 /// Writes them.
@@ -34,6 +36,7 @@ pub async fn render(admin: &AdminState, text: &mut Text) {
             is_paused: flow.paused,
             is_bridge: flow.bridge().is_some(),
             has_archive: flow.archive.is_some(),
+            is_publisher: flow.publisher().is_some(),
         };
         definitions.flows.iter().map(|(name, flow)| (name.clone(), defined(flow))).collect()
     };
@@ -46,6 +49,7 @@ pub async fn render(admin: &AdminState, text: &mut Text) {
     let heard: Vec<_> =
         heard.iter().filter_map(|(flow, heard)| Some((flow.as_str(), *flows.get(flow)?, heard))).collect();
     workers(text, &heard);
+    remotes(text, &heard);
     let letters = heard.iter().filter_map(|(flow, defined, heard)| {
         let count = if defined.is_bridge {
             session(&dead_name(flow))?.backlog.messages
@@ -114,4 +118,19 @@ fn workers(text: &mut Text, heard: &[(&str, Defined, &Heard)]) {
             Some((*flow, heard.report.as_ref()?.replica_differences.len() as u64))
         }),
     );
+}
+
+fn remotes(text: &mut Text, heard: &[(&str, Defined, &Heard)]) {
+    let publishers = || heard.iter().filter(|(_, defined, _)| defined.is_publisher);
+    let mut by = |metric: &Metric, figure: fn(&Heard) -> u64| {
+        text.by(metric, publishers().map(|(flow, _, heard)| (*flow, figure(heard))));
+    };
+    by(&catalog::PUBLISHER_CONNECTED, |heard| {
+        heard.report.as_ref().is_some_and(|report| report.connected).into()
+    });
+    by(&catalog::PUBLISHER_ATTEMPTS, |heard| heard.counts.connects + heard.counts.connect_failures);
+    by(&catalog::PUBLISHER_ATTEMPTS_FAILED, |heard| heard.counts.connect_failures);
+    by(&catalog::PUBLISHER_PUBLISHES, |heard| heard.counts.sent + heard.counts.refusals);
+    by(&catalog::PUBLISHER_PUBLISHES_FAILED, |heard| heard.counts.refusals);
+    by(&catalog::PUBLISHER_OVERDUE, |heard| heard.report.as_ref().map_or(0, |report| report.overdue));
 }

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_api::flows::{Ancestor, FlowKind, FlowState, FlowStatus, WorkerReport};
+use quorate_api::flows::{Ancestor, Cause, FlowKind, FlowState, FlowStatus, Trouble, WorkerReport};
 use quorate_codec::TopicFilter;
 use quorate_flow::definition::{Bridge, Engine, Flow, Work};
 use quorate_node::edge::Lineage;
@@ -106,8 +106,12 @@ impl Survey {
                 None => report.and_then(|report| report.dead_letters),
             },
             replica_differences: report.map(|report| report.replica_differences.clone()).unwrap_or_default(),
+            connected: report.is_some_and(|report| report.connected),
+            overdue: report.map_or(0, |report| report.overdue),
+            troubles: report.map(|report| report.troubles.clone()).unwrap_or_default(),
             ..FlowStatus::default()
         };
+        status.troubles.extend(self.cluster_troubles(flow, &status));
         for heard in self.seen.iter().filter_map(|(_, seen)| seen.heard.get(&flow.name)) {
             status.counts.add(heard.counts);
             // Text order is the order of positions.
@@ -119,6 +123,21 @@ impl Survey {
                 .max_by(|a, b| a.through.cmp(&b.through));
         }
         status
+    }
+
+    /// What keeps messages from reaching a flow's queue.
+    fn cluster_troubles(&self, flow: &Flow, status: &FlowStatus) -> Vec<Trouble> {
+        let full = status.backlog.as_ref().filter(|backlog| backlog.percent >= 100);
+        let full = full.map(|backlog| format!("its backlog is full, with {} messages", backlog.messages));
+        let short = self.seen.iter().filter_map(|(node, seen)| {
+            Some(format!("node {} takes no messages: {}", self.names.get(node)?, seen.shortage.as_ref()?))
+        });
+        let template = self.seen.iter().find_map(|(_, seen)| seen.template_faults.get(&flow.name));
+        let resources =
+            full.into_iter().chain(short).map(|message| Trouble { cause: Cause::Resources, message });
+        resources
+            .chain(template.map(|why| Trouble { cause: Cause::Template, message: why.clone() }))
+            .collect()
     }
 
     /// The report of the connected worker or, until that has reached the other end, the latest of trouble.
@@ -162,6 +181,7 @@ fn other_end(flow: &Flow) -> (FlowKind, String) {
         }
         Work::Bridge(bridge) => {
             let kind = match **bridge {
+                Bridge::Mqtt(_) if flow.publisher().is_some() => FlowKind::Publisher,
                 Bridge::Mqtt(_) => FlowKind::Mqtt,
                 Bridge::AmqpOut(_) | Bridge::AmqpIn(_) => FlowKind::Amqp,
                 Bridge::Webhook(_) => FlowKind::Http,
@@ -237,6 +257,7 @@ mod tests {
                 FlowsSeen {
                     sessions: [("f".to_owned(), Some(session))].into(),
                     heard: [("f".to_owned(), heard)].into(),
+                    ..FlowsSeen::default()
                 },
             )
         });

@@ -88,7 +88,7 @@ impl<'a> Applicant<'a> {
 /// Refuses a caller whose role is below the one needed. Only an administrator reaches the router with an unlisted request.
 pub fn check_role(caller: &Caller, method: &Method, path: &str) -> Result<(), ApiError> {
     let needed = role_needed(method, path);
-    if caller.role >= needed.unwrap_or(AdminRole::Admin) {
+    if caller.role.includes(needed.unwrap_or(AdminRole::Admin)) {
         return Ok(());
     }
     let Some(needed) = needed else {

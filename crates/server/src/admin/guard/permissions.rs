@@ -6,11 +6,17 @@
 //! See: docs/operations/exposure.md.
 
 use axum::http::Method;
-use quorate_api::tokens::AdminRole::{self, Admin, Operator, Viewer};
+use quorate_api::tokens::AdminRole::{self, Admin, Events, Operator, Viewer};
 
 /// Method, path as the router has it, and the least role. The routes of [`is_open`] need none.
 const ROLES: &[(&str, &str, AdminRole)] = &[
+    ("POST", "/resources/{id}/events", Events),
     ("GET", "/metrics", Viewer),
+    ("GET", "/mqtt/servers", Viewer),
+    ("GET", "/mqtt/servers/status", Viewer),
+    ("GET", "/mqtt/servers/{id}", Viewer),
+    ("GET", "/mqtt/servers/{id}/status", Viewer),
+    ("GET", "/resources/{id}/mqtt", Viewer),
     ("GET", "/v1/cluster/level", Viewer),
     ("GET", "/v1/cluster/limits", Viewer),
     ("GET", "/v1/cluster/membership", Viewer),
@@ -45,6 +51,7 @@ const ROLES: &[(&str, &str, AdminRole)] = &[
     ("GET", "/v1/flows/{name}/dead", Operator),
     ("GET", "/v1/retained/message", Operator),
     ("POST", "/v1/trace", Operator),
+    ("POST", "/mqtt/servers/{id}/test", Operator),
     ("POST", "/v1/flows/{name}/dead/drop", Operator),
     ("POST", "/v1/flows/{name}/dead/retry", Operator),
     ("POST", "/v1/flows/{name}/pause", Operator),
@@ -60,6 +67,11 @@ const ROLES: &[(&str, &str, AdminRole)] = &[
     ("DELETE", "/v1/sessions", Operator),
     ("DELETE", "/v1/sessions/{client_id}", Operator),
     ("POST", "/v1/sessions/{client_id}/kick", Operator),
+    ("POST", "/mqtt/servers", Admin),
+    ("PUT", "/mqtt/servers/{id}", Admin),
+    ("DELETE", "/mqtt/servers/{id}", Admin),
+    ("PUT", "/resources/{id}/mqtt", Admin),
+    ("DELETE", "/resources/{id}/mqtt", Admin),
     // A backup has every message, and the hashes of all passwords and tokens.
     ("POST", "/v1/backup", Admin),
     ("POST", "/v1/cluster/finalize", Admin),

@@ -297,6 +297,18 @@ catalog! {
             "dead letters that the flow has";
         FLOW_REPLICA_DIFFERENCES = Gauge "quorate_flow_replica_differences" ["flow"]
             "differences between the flow's table on a SQL Server replica and on the primary";
+        PUBLISHER_CONNECTED = Gauge "quorate_publisher_connected" ["flow"]
+            "1 while the worker at this node has a connection to the publisher's server";
+        PUBLISHER_ATTEMPTS = Counter "quorate_publisher_connection_attempts_total" ["flow"]
+            "attempts of this node's workers to connect to it";
+        PUBLISHER_ATTEMPTS_FAILED = Counter "quorate_publisher_connection_failures_total" ["flow"]
+            "those attempts that failed";
+        PUBLISHER_PUBLISHES = Counter "quorate_publisher_publishes_total" ["flow"]
+            "messages that the server took or refused; each retry counts";
+        PUBLISHER_PUBLISHES_FAILED = Counter "quorate_publisher_publish_failures_total" ["flow"]
+            "those messages that it refused";
+        PUBLISHER_OVERDUE = Gauge "quorate_publisher_overdue_resources" ["flow"]
+            "resources whose newest event has used up its retries, and is still being tried";
     }
     "Process and disk" {
         BUILD_INFO = Gauge "quorate_build_info" ["version"]

@@ -106,6 +106,7 @@ impl ConnectionTrace {
                 | ClientRequest::Unsubscribe { .. }
                 | ClientRequest::Recall { .. }
                 | ClientRequest::Note { .. }
+                | ClientRequest::Claim { .. }
                 | ClientRequest::Release { .. }
                 | ClientRequest::Declined { .. }
                 | ClientRequest::RetainedTaken

@@ -8,7 +8,7 @@ use crate::ids::{CONTROL, GroupId, MessagePosition, StreamId, StreamSeq};
 use crate::limits::BRIDGE_WINDOW_MAX;
 use crate::partition::FLOW_SESSION;
 
-const FLOW: &str = "flow/f";
+pub(super) const FLOW: &str = "flow/f";
 
 fn terms(filters: &[&str]) -> FlowTerms {
     FlowTerms { filters: filters.iter().map(|name| filter(name)).collect(), ..FlowTerms::default() }
@@ -30,7 +30,7 @@ fn note(held: Held, note: &str, resets: bool) -> Command {
     Command::FlowNote { session: held.session, epoch: held.epoch, note: text(note), resets }
 }
 
-fn set(group: &mut Driven<Partition>, terms: Option<FlowTerms>) -> Vec<Effect> {
+pub(super) fn set(group: &mut Driven<Partition>, terms: Option<FlowTerms>) -> Vec<Effect> {
     let command = Command::SetFlow(Box::new(FlowSession { client_id: text(FLOW), terms }));
     let effects = group.run_from(StreamId::Group(CONTROL), &[command]);
     group.machine.check();
@@ -50,7 +50,7 @@ fn connect_as(client: &str, conn: u64, voucher: Voucher, positions: bool) -> Com
     }
 }
 
-fn worker(conn: u64) -> Command {
+pub(super) fn worker(conn: u64) -> Command {
     connect_as(FLOW, conn, Voucher::Flow, true)
 }
 
