@@ -98,9 +98,10 @@ fn token_commands_lead_from_open_to_enforce() -> Result<()> {
 fn every_described_route_refuses_those_below_its_role() -> Result<()> {
     let node = start("token-roles")?;
     let (viewer, operator) = (node.add_token("vic", "viewer")?, node.add_token("olga", "operator")?);
+    let poster = node.add_token("door", "events")?;
     node.enforce()?;
     let described = node.demand("GET /v1/openapi.json", &Value::Null)?;
-    let for_admins = ["backup", "finalize", "limits", "definitions", "remove", "tokens", "users"];
+    let for_admins = ["backup", "finalize", "limits", "definitions", "remove", "tokens", "users", "mqtt"];
     for (route, methods) in described["paths"].as_object().unwrap() {
         for method in methods.as_object().unwrap().keys().map(|method| method.to_uppercase()) {
             // The names are unknown and the bodies missing, so that requests which pass change nothing.
@@ -112,8 +113,12 @@ fn every_described_route_refuses_those_below_its_role() -> Result<()> {
             let reads = (method == "GET" && !has_payloads) || route == "/v1/policy/test";
             assert_eq!(status(Some(&viewer))? == 403, !reads, "{line} as a viewer");
             let administers = line == "DELETE /v1/flows/name"
-                || !reads && route.split('/').any(|segment| for_admins.contains(&segment));
+                || !reads
+                    && line != "POST /mqtt/servers/id/test"
+                    && route.split('/').any(|segment| for_admins.contains(&segment));
             assert_eq!(status(Some(&operator))? == 403, administers, "{line} as an operator");
+            let posts = is_probe || line == "POST /resources/id/events";
+            assert_eq!(status(Some(&poster))? == 403, !posts, "{line} with the role events");
         }
     }
     Ok(())

@@ -80,7 +80,7 @@ impl Operator {
     pub fn start(&mut self, command: impl Into<Command>) -> Running {
         let mut command = command.into();
         self.untried.retain(|advice| !command.covers(&advice.command));
-        if !WITHOUT_ADMIN.iter().any(|name| command.is(name)) {
+        if command.is("doctor --flow") || !WITHOUT_ADMIN.iter().any(|name| command.is(name)) {
             command = command.with("--admin", &self.admin);
         }
         if ASKING.iter().any(|name| command.is(name)) && !command.has("--yes") {

@@ -4,7 +4,8 @@ use std::path::Path;
 
 use quorate_tests::fault::lacking;
 use quorate_tests::raw::{Connect, Raw};
-use quorate_tests::{Cluster, Serve};
+use quorate_tests::{Cluster, Serve, publisher};
+use serde_json::Value;
 
 use crate::command::Command;
 use crate::foreign::Shell;
@@ -86,9 +87,12 @@ fn nodes_are_prepared_checked_and_started() {
     // Findings depend on the machine; tests/doctor.rs checks them.
     let mut doctor = operator.start("doctor --config n1/quorate.toml");
     assert!(matches!(doctor.wait().code(), Some(0 | 4)), "{}", doctor.transcript());
+    let port = cluster.node(0).mqtt_port;
+    publisher::add_server(&cluster, port, &Value::Null).unwrap();
+    cluster.wait_flow(publisher::FLOW, "to connect", |status| status.connected).unwrap();
+    operator.expect("doctor --flow server-1", "no problems found");
 
     cluster.stop(0).unwrap();
-    let port = cluster.node(0).mqtt_port;
     assert_accepts_clients(operator.start("serve --config n1/quorate.toml"), port);
     for (number, command) in operator.advised("dev").into_iter().chain(["dev".into()]).enumerate() {
         let command = command.with("--mqtt-port", port).with("--admin-port", port + 4);

@@ -92,7 +92,7 @@ fn status_metrics_and_commands_know_a_bridge() {
     let backlogs = cluster.metric(0, "quorate_flow_backlog_messages").unwrap();
     assert_eq!(backlogs.keys().collect::<Vec<_>>(), ["{flow=\"hq\"}"]);
     expect(&cluster, "flow check hq", 0, &["MQTT bridge", "165 messages per second", "no errors"]);
-    expect(&cluster, "flow adopt hq --yes", 2, &["is a bridge"]);
+    expect(&cluster, "flow adopt hq --yes", 2, &["has no table to adopt", "bridges"]);
     assert!(
         cluster
             .run("flow tables hq.toml")
