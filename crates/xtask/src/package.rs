@@ -24,6 +24,9 @@ const MAINTAINER: &str = "The Quorate authors <quorate@example.net>";
 const MANUAL_ATTACHMENTS: &[&str] = &[
     "LICENSE",
     "crates/sim/ledger.md",
+    "crates/tests/tests/publisher/golden/refusals.txt",
+    "crates/tests/tests/publisher/golden/resources.txt",
+    "crates/tests/tests/publisher/golden/servers.txt",
     "deploy/grafana/quorate.json",
     "deploy/helm/quorate/values.yaml",
     "deploy/keepalived/balancers.conf",
