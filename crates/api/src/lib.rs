@@ -26,6 +26,7 @@ pub mod retained;
 pub mod route;
 pub mod session;
 pub mod shares;
+pub mod site;
 pub mod subscription;
 pub mod tokens;
 pub mod trace;

@@ -82,7 +82,7 @@ pub async fn run(args: BackupArgs) -> Outcome {
 }
 
 /// The name beside the wanted one that the file has until it is whole.
-fn partial_of(file: &Path) -> Outcome<PathBuf> {
+pub fn partial_of(file: &Path) -> Outcome<PathBuf> {
     let Some(name) = file.file_name() else {
         return Err(Failure::usage(format!("{} is not a file name", file.display())));
     };
@@ -113,7 +113,7 @@ async fn take(args: &BackupArgs, partial: &Path) -> Outcome<Written> {
 }
 
 /// Writes what comes, as it comes, and syncs it.
-async fn store(answer: &mut AnswerStream, partial: &Path) -> Outcome {
+pub async fn store(answer: &mut AnswerStream, partial: &Path) -> Outcome {
     let writing = || format!("write {}", partial.display());
     let created = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(partial);
     let mut file = created.with_context(writing)?;
@@ -121,7 +121,7 @@ async fn store(answer: &mut AnswerStream, partial: &Path) -> Outcome {
     loop {
         let read = tokio::time::timeout(BACKUP_WAIT_MAX, answer.read(&mut piece)).await;
         let read = read.map_err(|_| anyhow!("no data received for {} s", BACKUP_WAIT_MAX.as_secs()))?;
-        let read = read.context("read the backup from the node")?;
+        let read = read.context("read from the node")?;
         let Some(piece) = piece.get(..read).filter(|piece| !piece.is_empty()) else { break };
         file.write_all(piece).with_context(writing)?;
     }
@@ -150,7 +150,8 @@ fn read_back(partial: &Path) -> Outcome<(BackupHead, BackupEnd)> {
     }
 }
 
-fn sync_folder(file: &Path) -> Outcome {
+/// Makes the name of a file durable.
+pub fn sync_folder(file: &Path) -> Outcome {
     let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let synced = File::open(folder).and_then(|folder| folder.sync_all());
     Ok(synced.with_context(|| format!("sync {}", folder.display()))?)

@@ -135,3 +135,18 @@ pub const FLOW_REFUSED_PAUSE: Duration = Duration::from_secs(2);
 pub const FLOW_PAYLOAD_SHOWN_BYTES_MAX: usize = 200;
 
 const _: () = assert!(RECONNECT_PAUSE_MIN.as_millis() < RECONNECT_PAUSE_MAX.as_millis());
+
+/// How often the `site` commands ask a node for its role.
+pub const SITE_LOOK_EVERY: Duration = Duration::from_millis(100);
+
+/// How long they wait for a change: above the 30 s after which a switch is called off. The change continues without them.
+pub const SITE_CHANGE_WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// After so long the command of `site watch` is killed, so that a hung one cannot hide the next switch.
+pub const SITE_COMMAND_WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// Pause before that command is run again after a failure.
+pub const SITE_COMMAND_PAUSE: Duration = Duration::from_secs(1);
+
+/// Bytes of lines of a rest that a replay writes in one transaction, or one line.
+pub const REST_BATCH_BYTES: usize = 1024 * 1024;

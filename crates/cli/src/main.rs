@@ -6,6 +6,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::cast_possible_truncation))]
 
 mod access;
+mod arbiter;
 mod backup;
 mod bench;
 mod cert;
@@ -42,6 +43,7 @@ mod retained;
 mod rr;
 mod serve;
 mod sessions;
+mod site;
 mod status;
 mod subscribe;
 mod subscriptions;
@@ -150,6 +152,10 @@ enum Command {
     SlowConsumers(queues::TopArgs),
     /// Build a backup from the surviving nodes of a cluster that has lost its majority
     Rescue(rescue::RescueArgs),
+    /// Show and switch the two sites of a cluster
+    Site(site::SiteArgs),
+    /// Run the third voter of two sites
+    Arbiter(arbiter::ArbiterArgs),
     /// Restore a backup onto a new cluster's node, or inspect it
     Restore(restore::RestoreArgs),
     /// Check a cluster's delivery guarantees while you inject faults
@@ -186,7 +192,10 @@ fn begin(words: Vec<OsString>) -> Outcome {
     // The environment may name a token that does not exist yet, or no longer: `dev --secure` makes it after its nodes have started.
     let is_tokenless = match &command {
         Command::Flow(args) => args.is_tokenless(),
-        other => matches!(other, Command::Serve(_) | Command::Pub(_) | Command::Sub(_) | Command::Rr(_)),
+        other => matches!(
+            other,
+            Command::Serve(_) | Command::Arbiter(_) | Command::Pub(_) | Command::Sub(_) | Command::Rr(_)
+        ),
     };
     if !matches!(command, Command::Dev(_)) && (token_file.is_some() || !is_tokenless) {
         http::use_token_file(token_file)?;
@@ -211,6 +220,8 @@ fn tell(Failure { exit, error, hint }: Failure) {
 fn run(command: Command) -> Outcome {
     match command {
         Command::Serve(args) => serve::run(args),
+        Command::Arbiter(args) => arbiter::run(args),
+        Command::Site(args) => block_on(site::run(args)),
         Command::Config(args) => block_on(config::run(args)),
         Command::Cert(args) => cert::run(args),
         Command::Issuer(args) => issuer::run(args),

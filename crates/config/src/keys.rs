@@ -10,6 +10,7 @@ pub mod log;
 pub mod node;
 pub mod peer;
 pub mod secrets;
+pub mod site;
 pub mod storage;
 pub mod sys;
 pub mod telemetry;

@@ -34,6 +34,7 @@ use crate::keys::log::read_log;
 use crate::keys::node::read_node;
 use crate::keys::peer::read_peer;
 use crate::keys::secrets::read_secrets;
+use crate::keys::site::read_site;
 use crate::keys::storage::read_storage;
 use crate::keys::sys::read_sys;
 use crate::keys::telemetry::read_telemetry;
@@ -53,6 +54,7 @@ pub use crate::keys::log::{LogFormat, LogSettings};
 pub use crate::keys::node::NodeSettings;
 pub use crate::keys::peer::PeerSettings;
 pub use crate::keys::secrets::SecretSettings;
+pub use crate::keys::site::SiteSettings;
 pub use crate::keys::storage::StorageSettings;
 pub use crate::keys::sys::SysSettings;
 pub use crate::keys::telemetry::{Endpoint, TelemetrySettings};
@@ -83,6 +85,8 @@ pub struct Config {
     pub telemetry: TelemetrySettings,
     /// `[secrets]`.
     pub secrets: SecretSettings,
+    /// `[site]`; absent unless the cluster is one of two sites.
+    pub site: Option<SiteSettings>,
 }
 
 const LOOPBACK: [u8; 4] = [127, 0, 0, 1];
@@ -110,6 +114,7 @@ impl Default for Config {
                 advertise: None,
             },
             peer: None,
+            site: None,
             secrets: SecretSettings::default(),
             cluster: ClusterSettings {
                 name: "quorate".to_owned(),
@@ -199,10 +204,20 @@ fn read_root(reader: &mut Reader<'_>, root: &mut Section<'_, '_>, base: &Path) -
     let telemetry = read_telemetry(reader, section);
     let section = root.section(reader, "secrets");
     let secrets = read_secrets(reader, section, base);
+    let section = root.section(reader, "site");
+    let site_place = section.place_of("bind");
+    let site = read_site(reader, section, base);
+    if site.is_some() && peer.is_none() {
+        reader.error(
+            &site_place,
+            "[site] needs the certificate of [peer]",
+            "add [peer], even on a single node",
+        );
+    }
     let config =
-        Config { node, listeners, admin, peer, cluster, limits, storage, sys, log, telemetry, secrets };
+        Config { node, listeners, admin, peer, cluster, limits, storage, sys, log, telemetry, secrets, site };
     check_relations(reader, &config, &cluster_place, &peer_place);
-    check_ports(reader, &config, &admin_place, &peer_bind_place);
+    check_ports(reader, &config, [&admin_place, &peer_bind_place, &site_place]);
     config
 }
 
@@ -234,15 +249,17 @@ fn check_relations(reader: &mut Reader<'_>, config: &Config, cluster: &Place, pe
 }
 
 /// Each port belongs to one socket. Those of listeners among themselves are checked with them.
-fn check_ports(reader: &mut Reader<'_>, config: &Config, admin: &Place, peer: &Place) {
+fn check_ports(reader: &mut Reader<'_>, config: &Config, [admin, peer, site]: [&Place; 3]) {
     let listeners = config.listeners.iter();
     let mut taken: Vec<(String, SocketAddr)> = listeners
         .filter_map(|listener| Some((format!("listener {}", listener.name), listener.bind.address()?)))
         .collect();
     let peer_bind = config.peer.as_ref().map(|settings| settings.bind);
-    for (name, bind, place) in
-        [("admin.bind", Some(config.admin.bind), admin), ("peer.bind", peer_bind, peer)]
-    {
+    for (name, bind, place) in [
+        ("admin.bind", Some(config.admin.bind), admin),
+        ("peer.bind", peer_bind, peer),
+        ("site.bind", config.site.as_ref().map(|site| site.bind), site),
+    ] {
         let Some(bind) = bind else { continue };
         if let Some((other, address)) = taken.iter().find(|(_, other)| listener::collide(bind, *other)) {
             reader.error(

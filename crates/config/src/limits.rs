@@ -47,3 +47,6 @@ pub const DEFINITIONS_FILE_BYTES_MAX: u64 = 32 * 1024 * 1024;
 
 /// Bytes of a password or token that is read from a file: the most that a CONNECT can carry.
 pub const PASSWORD_BYTES_MAX: u64 = 65_535;
+
+/// Nodes of the other site that a node dials. Each gets ten reports a second.
+pub const SITE_PEERS_MAX: usize = 32;

@@ -6,7 +6,6 @@
 
 mod chain;
 mod limits;
-mod line;
 mod object;
 mod reader;
 mod rows;

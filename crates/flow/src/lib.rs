@@ -16,6 +16,7 @@ pub mod definition;
 pub mod letter;
 pub mod letters;
 pub mod limits;
+mod line;
 pub mod map;
 pub mod message;
 #[cfg(feature = "mssql")]
@@ -25,6 +26,7 @@ pub mod position;
 pub mod postgres;
 pub mod property;
 pub mod publisher;
+pub mod rest;
 pub mod seal;
 pub mod secret;
 #[cfg(all(feature = "mssql", feature = "postgres"))]

@@ -101,6 +101,7 @@ pub struct Writer<C: Connector> {
     /// The highest position that the database has confirmed.
     confirmed: Position,
     dead_in_a_row: usize,
+    switched: Vec<Cut>,
 }
 
 /// How a transaction ended before its commit.
@@ -118,7 +119,24 @@ impl<C: Connector> Writer<C> {
     /// committed.
     pub fn new(connector: C, flow: &TableFlow, session: Session, confirmed: Position) -> Writer<C> {
         let (table, mapping) = (flow.table(), flow.mapping.clone());
-        Writer { connector, table, mapping, session, open: None, confirmed, dead_in_a_row: 0 }
+        Writer {
+            connector,
+            table,
+            mapping,
+            session,
+            open: None,
+            confirmed,
+            dead_in_a_row: 0,
+            switched: Vec::new(),
+        }
+    }
+
+    /// The same writer after unplanned site switches, the last one first. A table that has one of these histories adopts the
+    /// present one without an operator: the switch was fenced, so it cannot be a test.
+    #[must_use]
+    pub fn after_switches(mut self, switched: &[Cut]) -> Writer<C> {
+        self.switched = switched.to_vec();
+        self
     }
 
     /// The same writer for a replay, which has a position of its own under this name.
@@ -203,6 +221,10 @@ impl<C: Connector> Writer<C> {
             let first = Progress { history, partition, epoch, position: Position::START, messages: 0 };
             database.add_progress(&first).await?;
             stored = database.progress().await?;
+        }
+        let has = |history| stored.iter().any(|row| row.history == history);
+        if !has(history) && self.switched.iter().any(|cut| has(cut.history)) {
+            stored.push(adopt(database, self.session, &self.switched).await?);
         }
         let Some(progress) = stored.iter().find(|row| row.history == history).copied() else {
             let gone = || Trouble::Passing("the flow's position was deleted while it began".to_owned());

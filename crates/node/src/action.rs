@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_codec::{Text, TopicFilter};
 use quorate_state::command::{AdvertisedListener, Duty, RouteTarget};
+use quorate_state::control::History;
 use quorate_state::definitions::DefinitionsUpdate;
 use quorate_state::effect::DropReason;
 use quorate_state::resource::EventOutcome;
@@ -17,12 +18,29 @@ use crate::consensus::time::ClockOrigin;
 use crate::edge::{ClientEvent, DirectMessage};
 use crate::lease_requests::RequestNumber;
 use crate::peer::PeerMessage;
+use crate::site::{SiteMessage, SitePeer};
 
 /// Something the shell must do.
 #[derive(Debug)]
 pub enum Action {
     /// Send to a peer, first in, first out per peer. Lost without harm when the link is down.
     Send(NodeId, PeerMessage),
+    /// Send to the other site or the arbiter, in order. If it cannot be sent, the link must be reset.
+    SendSite(SitePeer, SiteMessage),
+    /// The cluster is one of two sites. Told when either field changes, and at the start.
+    Site {
+        /// The history that it holds.
+        history: History,
+        /// It is not the active site: clients belong at the other one.
+        is_passive: bool,
+    },
+    /// Answer to `Operation::ReadRest`.
+    RestRead {
+        /// Number of the operation.
+        number: crate::node::OperationNumber,
+        /// `None` if the log no longer has the entries.
+        rest: Option<crate::node::RestEntries>,
+    },
     /// Write to the log, then sync, then report `Event::Persisted(ticket)`. Tickets grow.
     Persist {
         /// Ticket.
@@ -107,7 +125,10 @@ pub enum Action {
     },
     /// Make a higher incarnation durable and report it: this one was declared dead. All client connections have been
     /// told to close.
-    NewIncarnation,
+    NewIncarnation {
+        /// It is to be above this one too.
+        above: Incarnation,
+    },
     /// Control has decided about `Event::Join`.
     Joined {
         /// The disk that asked.

@@ -285,6 +285,8 @@ pub struct Lineage {
     pub history: History,
     /// Earlier ones, the parent first, each with the last entry of the session's partition that the next has too.
     pub ancestors: Vec<(History, LogIndex)>,
+    /// How many of them lead here by site switches alone.
+    pub switched: usize,
     /// Of a flow's session: the last message that a worker has acknowledged.
     pub acknowledged: Option<MessagePosition>,
     /// Of a flow's session: what a worker has left for the next one.

@@ -6,6 +6,7 @@ use crate::consensus::time::WallTime;
 use crate::edge::ClientRequest;
 use crate::lease_requests::RequestNumber;
 use crate::peer::PeerMessage;
+use crate::site::{SiteMessage, SitePeer};
 
 /// Something happened that the node must know.
 #[derive(Debug)]
@@ -20,6 +21,12 @@ pub enum Event {
     PeerDown(NodeId),
     /// A message from a peer.
     Peer(NodeId, PeerMessage),
+    /// A link to the other site or the arbiter is up. Messages of an earlier one are lost.
+    SiteUp(SitePeer),
+    /// That link is down.
+    SiteDown(SitePeer),
+    /// A message on such a link.
+    Site(SitePeer, SiteMessage),
     /// A client connection asks for something.
     Client(ConnId, ClientRequest),
     /// Acknowledgements wait for the grant of this request for the lease: [`crate::lease_requests::Waiters`].

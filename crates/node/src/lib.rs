@@ -22,6 +22,7 @@ pub mod machine;
 pub mod node;
 pub mod peer;
 pub mod routing;
+pub mod site;
 mod stream;
 pub mod system_topics;
 pub mod witness;

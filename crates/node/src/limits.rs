@@ -208,7 +208,78 @@ pub const CHECKPOINT_LOG_BYTES: u64 = 16 * 1024 * 1024;
 /// Decided changes of the definitions that wait for the barrier; with one more, the oldest is never answered. 100 bytes each.
 pub const DEFINITION_ANSWERS_MAX: usize = 1024;
 
+/// How long a site's lease lasts from the moment it was asked for: it bridges a hiccup between data centres.
+pub const SITE_LEASE: Duration = Duration::from_secs(10);
+
+/// How long after the last site lease a promotion takes over: that lease, a node's lease, and a tenth for clocks that run apart.
+pub const SITE_PROMOTION_WAIT: Duration = Duration::from_secs(12);
+
+/// How often the site's lease is renewed, and how often each node asks the arbiter how it is.
+pub const SITE_LEASE_RENEW: Duration = Duration::from_secs(1);
+
+/// How often a site asks for a lease or a vote that it lacks.
+pub const SITE_ASK_AGAIN: Duration = Duration::from_millis(100);
+
+/// A leader of control that was silent for longer may have stood still with its clock, and must renew the site's lease.
+pub const SITE_LEADER_SILENCE: Duration = Duration::from_millis(500);
+
+/// How often each node tells each node of the other site how far its groups are.
+pub const SITE_REPORT_EVERY: Duration = Duration::from_millis(100);
+
+/// After so long without a report the other site counts as unreachable, and after so long without the site's lease a node sends
+/// its clients away. It is longer than an election.
+pub const SITE_SILENCE: Duration = Duration::from_secs(2);
+
+/// Bytes of entries that the standby has not confirmed, in equal shares for the groups. A group's share may be passed by one message.
+pub const SITE_WINDOW_BYTES: u64 = 64 * 1024 * 1024;
+
+/// The same in entries of one group, which may be empty: 1.5 MiB of bookkeeping.
+pub const SITE_WINDOW_ENTRIES: u64 = 16 * 1024;
+
+/// Bytes of entries in one message to the standby, or one entry: what a group may read from the disk in one pass.
+pub const SITE_MESSAGE_BYTES: u64 = 128 * 1024;
+
+/// Answers of one group that wait for the standby. When full the oldest are dropped, as if they were lost on their way.
+pub const SITE_HELD_MAX: usize = 4096;
+
+/// A standby's group that is behind and gets nothing for so long fetches again.
+pub const SITE_STALL: Duration = Duration::from_secs(3);
+
+/// For so long no node of the active site must have had a standby's next entry until it asks for a new fill: a node that restarts
+/// may still have it.
+pub const SITE_GONE_WAIT: Duration = Duration::from_secs(15);
+
+/// When a piece of a fill is sent again: it was lost with a leader.
+pub const SITE_PIECE_AGAIN: Duration = Duration::from_secs(1);
+
+/// When a change of role or reign is proposed again.
+pub const SITE_STEER_AGAIN: Duration = Duration::from_millis(500);
+
+/// How long a planned switch leaves clients connected after it has stopped messages, so that their exchanges end.
+pub const SITE_PAUSE_GRACE: Duration = Duration::from_secs(1);
+
+/// A planned switch is called off if the standby has not caught up by then.
+pub const SITE_SWITCH_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A standby with no more lag counts as caught up.
+pub const SITE_CAUGHT_UP: Duration = Duration::from_secs(1);
+
+/// How often a standby stores how complete it is, for a node that restarts while the link is cut.
+pub const SITE_COMPLETE_EVERY: Duration = Duration::from_secs(1);
+
+/// Reports of one group that a standby remembers until it has reached them: 25 s of them. Then stamps tell the lag.
+pub const LAG_REPORTS_MAX: usize = 256;
+
+/// How long an arbiter remembers that a site has named its partner.
+pub const ARBITER_CLAIM_KEPT: Duration = Duration::from_secs(5);
+
+/// Sites whose claims an arbiter remembers. Only two are its own; further ones are ignored.
+pub const ARBITER_CLAIMS_MAX: usize = 64;
+
 const _: () = assert!(LEASE.as_millis() < LEASE_WAIT.as_millis());
 const _: () = assert!(LEASE_RENEW.as_millis() * 4 < LEASE.as_millis());
 const _: () = assert!(LEASE_ASK_AGAIN.as_millis() * LEASE_REQUESTS_MAX as u128 > LEASE.as_millis());
 const _: () = assert!(HEARTBEAT_TICKS * 4 < ELECTION_TICKS);
+const _: () =
+    assert!((SITE_LEASE.as_millis() + LEASE.as_millis()) * 11 / 10 < SITE_PROMOTION_WAIT.as_millis());
+const _: () = assert!(SITE_ASK_AGAIN.as_millis() * LEASE_REQUESTS_MAX as u128 > SITE_SILENCE.as_millis());

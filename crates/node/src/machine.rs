@@ -4,9 +4,11 @@
 //! See: docs/decisions/0001-session-homed-partitions.md.
 
 use bytes::Bytes;
+use quorate_state::field::Field;
+use quorate_state::site::{Location, Progress, Step};
 use quorate_state::{
-    CONTROL, ClusterConfig, Control, Effect, GroupId, LogIndex, OutboxItem, Partition, PartitionConfig,
-    Reply, StreamId, StreamSeq, Timestamp,
+    BatchView, CONTROL, ClusterConfig, Control, DecodeError, Effect, GroupId, LogIndex, OutboxItem,
+    Partition, PartitionConfig, Reply, StreamId, StreamSeq, Timestamp,
 };
 
 /// Control or a partition.
@@ -64,9 +66,45 @@ impl Machine {
         }
     }
 
-    /// See [`Partition::apply`].
-    pub fn apply(&mut self, index: LogIndex, data: &Bytes, effects: &mut Vec<Effect>) {
-        both!(self, machine => machine.apply(index, data, effects));
+    /// Applies an entry that is no change of membership. Its context is empty, or a [`Step`].
+    ///
+    /// # Errors
+    /// Why this program cannot read the entry. Then nothing has changed.
+    pub fn apply(
+        &mut self,
+        index: LogIndex,
+        (context, data): (&Bytes, &Bytes),
+        effects: &mut Vec<Effect>,
+    ) -> Result<(), DecodeError> {
+        let step = (!context.is_empty()).then(|| Step::of_bytes(context)).transpose()?;
+        if !data.is_empty() && !matches!(step, Some(Step::Fill { .. })) {
+            BatchView::new(data)?;
+        }
+        match step {
+            None => both!(self, machine => machine.apply(index, data, effects)),
+            Some(step) => both!(self, machine => machine.apply_step(index, step, data, effects)),
+        }
+        Ok(())
+    }
+
+    /// See [`Partition::position`].
+    pub fn position(&self) -> LogIndex {
+        both!(self, machine => machine.position())
+    }
+
+    /// See [`Partition::locate`].
+    pub fn locate(&self, position: LogIndex) -> Option<Location> {
+        both!(self, machine => machine.locate(position))
+    }
+
+    /// See [`Partition::progress`].
+    pub fn progress(&self) -> Option<Progress> {
+        both!(self, machine => machine.progress())
+    }
+
+    /// See [`Partition::shared_hash`].
+    pub fn shared_hash(&self) -> u64 {
+        both!(self, machine => machine.shared_hash())
     }
 
     /// An entry that carries no command: only the position moves.

@@ -27,6 +27,7 @@ mod placement;
 mod retained;
 mod retained_bounds;
 mod shares;
+mod site;
 mod status;
 pub mod stored_rights;
 mod streams;
@@ -56,6 +57,7 @@ use crate::lease_requests::RequestNumber;
 use crate::limits;
 use crate::machine::Machine;
 use crate::peer::{PeerMessage, RetainedWish};
+use crate::site::SiteConfig;
 use crate::stream::{NodeStream, OutboxStream, Report};
 
 pub use explain::{ReplicaView, SessionView};
@@ -64,6 +66,7 @@ pub use listing::{
     SubscriptionKey, SubscriptionRow,
 };
 pub use operate::{HeldConnection, Operation, OperationNumber};
+pub use site::{ArbiterState, OtherSite, Piece, RestEntries, SiteStatus, Wish};
 pub use status::{Clause, GroupStatus, MembershipStatus, NodeDuty, NodeStatus};
 
 use clients::Op;
@@ -93,6 +96,8 @@ pub struct NodeConfig {
     pub seed: u64,
     /// Memory that it may hold.
     pub memory: MemoryShares,
+    /// Set if the cluster is to be one of two sites.
+    pub site: Option<SiteConfig>,
 }
 
 /// What a node may hold in memory of what is underway, in bytes. May differ between nodes and between starts.
@@ -277,6 +282,7 @@ pub struct Node {
     preferred: BTreeMap<GroupId, NodeId>,
     /// What this node does about membership.
     changes: Changes,
+    site: site::Site,
 }
 
 impl Node {
@@ -334,6 +340,7 @@ impl Node {
             elsewhere_told: Vec::new(),
             preferred: BTreeMap::new(),
             changes: Changes::default(),
+            site: site::Site::default(),
         };
         for restored in groups {
             let group = node.restore_group(restored)?;
@@ -356,7 +363,12 @@ impl Node {
         nodes: &[quorate_state::command::NodeRecord],
         me: NodeId,
     ) -> Vec<RestoredGroup> {
-        let control = Control::bootstrap(cluster.clone(), nodes);
+        Node::first_groups(&Control::bootstrap(cluster.clone(), nodes), partition, me)
+    }
+
+    /// As [`Node::bootstrap_groups`], from the first state of control.
+    pub fn first_groups(control: &Control, partition: &PartitionConfig, me: NodeId) -> Vec<RestoredGroup> {
+        let cluster = control.config();
         let mut groups = Vec::new();
         for number in 0..=cluster.partitions {
             let group = GroupId(number);
@@ -455,6 +467,9 @@ impl Node {
             Event::PeerUp(peer) => self.peer_up(peer),
             Event::PeerDown(peer) => self.peer_down(peer, now),
             Event::Peer(from, message) => self.receive(from, message, now),
+            Event::SiteUp(peer) => self.site_link(peer, true),
+            Event::SiteDown(peer) => self.site_link(peer, false),
+            Event::Site(from, message) => self.site_message(from, message),
             Event::Client(conn, request) => self.client_request(conn, request, now),
             Event::LeaseWanted(request) => self.lease.want(request),
             Event::Persisted(ticket) => {
@@ -515,6 +530,7 @@ impl Node {
             self.request_awaited_lease(now);
             self.deliver_to_self(now);
             self.propose(now);
+            self.turn_site(now);
             self.start_rounds();
             self.move_barrier();
             let wall = self.wall_time_for_pass();
@@ -545,6 +561,7 @@ impl Node {
             || self.retained_bounds.has_ready()
             || self.retained.has_work()
             || self.pace.has_work()
+            || self.site_has_work()
     }
 
     /// The next thing for the shell to do.
@@ -611,7 +628,10 @@ impl Node {
 
     fn receive(&mut self, from: NodeId, message: PeerMessage, now: Duration) {
         match message {
-            PeerMessage::Raft(group, message) => {
+            PeerMessage::Raft(group, mut message) => {
+                if group == CONTROL {
+                    self.heed_leader(from, &mut message);
+                }
                 if group == CONTROL && message.get_msg_type() == MessageType::MsgRequestPreVote {
                     self.tell_nodes(from);
                 }
@@ -682,6 +702,7 @@ impl Node {
             // Direct messages never pass through the node: the shell hands them to `Routing`.
             PeerMessage::DiskUnfit => self.disk.heard_unfit(from, now),
             PeerMessage::Nodes { index, nodes } => self.nodes_told(index, nodes),
+            PeerMessage::Site(word) => self.site_word(from, word),
             PeerMessage::Times(times) => self.times_told(from, times),
             PeerMessage::Forward(_)
             | PeerMessage::ForwardShared { .. }
@@ -714,6 +735,7 @@ impl Node {
         self.tick_placement(now);
         self.tick_disk(now);
         self.tick_times(now);
+        self.tick_site(now);
         let due: Vec<GroupId> =
             self.groups.values().filter(|group| group.checkpoint_due()).map(Group::id).collect();
         for group in due {
@@ -784,6 +806,7 @@ impl Node {
         let applied: BTreeSet<GroupId> = std::mem::take(&mut self.turn.applied).into_iter().collect();
         for group in &applied {
             self.tell_applied(*group);
+            self.site_applied(*group);
         }
         if applied.contains(&CONTROL) {
             self.control_applied();
@@ -804,7 +827,7 @@ impl Node {
             Effect::Close { owner, reason, .. } if leading => self.close_displaced(owner, reason),
             Effect::WillsDue if leading => self.wills_due = true,
             Effect::WillsSettled { client } => self.wills_settled(group, client),
-            Effect::Outbox { to } if leading => {
+            Effect::Outbox { to } if leading && self.writes(group) => {
                 self.outboxes.entry((group, to)).or_default();
             }
             Effect::HoldEnded if leading => {
@@ -833,6 +856,12 @@ impl Node {
                 self.actions.push_back(Action::Route { filter, target, added });
             }
             Effect::Defined(update) => self.actions.push_back(Action::Definitions(update)),
+            Effect::Turned => self.turned(group),
+            Effect::Replaced => {
+                self.publish_routes();
+                self.publish_definitions();
+                self.heed_control();
+            }
             Effect::MembershipChanged => {
                 self.publish_peers();
                 self.adopt_groups();
@@ -853,6 +882,7 @@ impl Node {
         for group in before.difference(&self.leads.clone()) {
             self.outboxes.retain(|(from, _), _| from != group);
             self.retained.leadership_ended(*group);
+            self.forget_site_work(*group);
             if *group == CONTROL {
                 self.lease_table = None;
             }
@@ -867,13 +897,12 @@ impl Node {
     fn leadership_began(&mut self, id: GroupId, now: Duration) {
         let Some(group) = self.groups.get(&id) else { return };
         let (term, handed_over) = (group.term(), group.was_handed_over());
-        for to in group.machine().outbox_destinations() {
-            self.outboxes.entry((id, to)).or_default();
-        }
+        self.resume_outboxes(id);
         if id == CONTROL {
             self.lease_table = Some(LeaseTable::new(now));
             self.lost.clear();
             self.lost_unproposed.clear();
+            self.ask_site_lease_now(now);
         }
         self.announce_leadership(id);
         // What was sent to an earlier leadership of this node is lost with it.

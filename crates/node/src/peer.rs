@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_codec::{PacketId, QoS, Text, TopicFilter, TopicName};
+use quorate_state::field::Field;
 use quorate_state::{
     CONTROL, ConnId, DeliverySeq, GroupId, Incarnation, LogIndex, Message, MessagePosition, NodeId, Reply,
     SessionId, StreamId, StreamSeq, Timestamp,
@@ -20,6 +21,7 @@ use crate::edge::{DirectMessage, SessionDelivery};
 use crate::lease_requests::RequestNumber;
 use crate::limits::{COUNTERS_MAX, RETAINED_FILTERS_MAX, TIMES_TOLD_MAX, TOLD_NODES_MAX};
 use crate::routing::Draw;
+use crate::site::Word;
 
 /// Version of the frame format; the first byte of every frame.
 pub const FRAME_VERSION: u8 = 1;
@@ -219,6 +221,8 @@ pub enum PeerMessage {
     },
     /// What the sender knows of the replicated time of groups; at most `TIMES_TOLD_MAX`. Not before level 3.
     Times(Vec<(GroupId, ToldTime)>),
+    /// About the other site. Not before level 3.
+    Site(Word),
     /// A question of the admin API that the receiving node is to answer. Travels on the routing link.
     Inquiry {
         /// Echoed.
@@ -288,6 +292,7 @@ impl PeerMessage {
                 | PeerMessage::LeaseGrant { .. }
                 | PeerMessage::ControlApplied(_)
                 | PeerMessage::Barrier(_)
+                | PeerMessage::Site(Word::Member { .. } | Word::Doubt(_) | Word::Assured(_))
         )
     }
 
@@ -463,6 +468,10 @@ impl PeerMessage {
                 out.put_u64_le(*number);
             }
             PeerMessage::DiskUnfit => out.put_u8(22),
+            PeerMessage::Site(word) => {
+                out.put_u8(29);
+                word.put(out);
+            }
             PeerMessage::Nodes { index, nodes } => {
                 out.put_u8(24);
                 out.put_u64_le(index.0);
@@ -605,6 +614,7 @@ impl PeerMessage {
             24 => read_nodes(&mut reader)?,
             25 => read_retained_read(&mut reader)?,
             26 => read_retained_found(&mut reader)?,
+            29 => PeerMessage::Site(Word::take(&mut reader.0).ok_or(Malformed("word about sites"))?),
             28 => read_times(&mut reader)?,
             32 => {
                 let number = reader.u64("inquiry")?;

@@ -354,6 +354,12 @@ impl Intake {
         taken
     }
 
+    /// Forgets all other streams, with their commands.
+    pub fn retain(&mut self, stays: impl Fn(StreamId) -> bool) {
+        self.streams.retain(|stream, _| stays(*stream));
+        self.bytes = self.streams.values().flat_map(|entry| &entry.queue).map(Bytes::len).sum();
+    }
+
     /// Whether there is something to propose.
     pub fn is_empty(&self) -> bool {
         self.bytes == 0

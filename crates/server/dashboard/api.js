@@ -123,6 +123,24 @@ const TOKEN_KEY = 'quorate.admin.token';
  * @property {{after: string, through: string} | null} [gap]
  * @property {string[]} replica_differences
  *
+ * @typedef {'new' | 'filling' | 'standby' | 'promoting' | 'active' | 'switching' | 'fenced'} SiteRole
+ *
+ * @typedef {object} SiteState
+ * @property {string} name
+ * @property {SiteRole} role
+ * @property {number} term
+ * @property {boolean} has_quorum
+ * @property {number | null} lease_seconds
+ * @property {string | null} partner the name of the site that it is paired with
+ * @property {{name: string, role: SiteRole, term: number} | null} other null while that site cannot be reached
+ * @property {'none' | 'down' | 'unbound' | 'up'} arbiter
+ * @property {boolean} is_fencing
+ * @property {boolean} acknowledges_both
+ * @property {number | null} lag_seconds
+ * @property {number} lag_bytes
+ * @property {string[]} problems
+ * @property {string | null} next what an operator may want to do
+ *
  * @typedef {'viewer' | 'operator' | 'admin'} Role
  * @typedef {{name: string, role: Role, by_token: boolean, mode: 'open' | 'report' | 'enforce', until?: string}} Caller
  */
@@ -313,6 +331,8 @@ export const api = {
   clusterState: () => get('/v1/cluster/state'),
   /** @returns {Promise<{level: number, can_finalize: boolean, supported: any[], blockers: Finding[]}>} */
   clusterLevel: () => get('/v1/cluster/level'),
+  /** @returns {Promise<SiteState>} */
+  site: () => get('/v1/site'),
   /** @returns {Promise<FiguresAnswer>} */
   figures: () => get('/v1/figures'),
   /** @returns {Promise<{events: NotableEvent[], next: number}>} */

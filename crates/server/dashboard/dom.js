@@ -188,6 +188,14 @@ export function badge(tone, text) {
 }
 
 /**
+ * A text of the node, which puts commands and names between backticks.
+ * @param {string} text
+ */
+export function withCode(text) {
+  return text.split('`').map((part, index) => (index % 2 === 1 ? h('code', {}, part) : part));
+}
+
+/**
  * Names with values.
  * @param {([string, Child | Child[]] | null | false)[]} pairs
  */

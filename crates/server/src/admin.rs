@@ -30,6 +30,7 @@ pub mod retained;
 pub mod routes;
 pub mod sessions;
 pub mod shares;
+pub mod site;
 pub mod starting;
 pub mod state;
 pub mod subscriptions;

@@ -155,6 +155,13 @@ impl<Q> Inbox<Q> {
         self.wake(queue);
     }
 
+    /// Puts the beginning or the end of a link in, in order with its messages.
+    pub fn post_link(&self, event: Event) {
+        let mut queue = self.queue.lock();
+        queue.batch.peers.push(event);
+        self.wake(queue);
+    }
+
     /// Puts a report of one of our own threads in.
     pub fn report(&self, event: Event) {
         let mut queue = self.queue.lock();

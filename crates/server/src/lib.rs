@@ -28,5 +28,7 @@ pub mod watch;
 pub mod worker;
 
 pub use disk::{backup, rescue};
+pub use net::tls::TlsFiles;
 pub use process::exit;
+pub use serve::arbiter::{ArbiterOptions, arbitrate};
 pub use serve::{ServeError, ServeOptions, serve};

@@ -548,6 +548,30 @@ pub const INCARNATION_MAX: u64 = 1 << 48;
 /// time, and cannot go on after a write of it that found no room.
 pub const DISK_KEPT_BYTES: u64 = 16 * 1024 * 1024;
 
+/// How long connecting to the other site or the arbiter may take, with TLS and greeting: several round trips between continents.
+pub const SITE_CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A link that leaves the site and is silent for so long is closed. Both ends speak at least once a second.
+pub const SITE_IDLE_MAX: Duration = Duration::from_secs(3);
+
+/// Pause before such a link is dialled again, and between looks at whether a standby wants a fill.
+pub const SITE_DIAL_PAUSE: Duration = Duration::from_millis(250);
+
+/// Pause after a fill has failed: each attempt holds the active site's outboxes for a moment.
+pub const SITE_FILL_PAUSE: Duration = Duration::from_secs(1);
+
+/// Bytes that wait for one such link; with more it is closed. The node's window keeps a healthy link below half of it.
+pub const SITE_QUEUE_BYTES_MAX: usize = 128 * 1024 * 1024;
+
+/// Connections that `site.bind` or the arbiter holds at once; further ones are closed. Four times the most nodes of a site.
+pub const SITE_CONNECTIONS_MAX: usize = 128;
+
+/// Log is kept for a standby only while the disk has so many free bytes besides `storage.disk_soft_bytes`: clients come first.
+pub const SITE_KEEP_FREE_BYTES: u64 = 512 * 1024 * 1024;
+
+/// Distinct messages of a rest among which copies are recognised: 400 MB at worst. Later copies are not marked as such.
+pub const REST_MESSAGES_KNOWN_MAX: usize = 8_000_000;
+
 /// Free bytes that new segments of the log leave: checkpoints must go on when the log cannot, or it never gets shorter.
 pub const LOG_KEPT_BYTES: u64 = 2 * DISK_KEPT_BYTES;
 

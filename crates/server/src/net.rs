@@ -11,6 +11,7 @@ pub mod peer_addresses;
 pub mod pipe;
 pub mod proxy_header;
 pub mod revocation;
+pub mod site;
 pub mod socket;
 pub mod tls;
 pub mod transport;

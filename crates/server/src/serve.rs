@@ -4,6 +4,7 @@
 //! Limits: a clean stop takes at most the grace, `DEPARTURE_MAX` and `STOP_TIMEOUT`; then the process ends anyway: nothing
 //! acknowledged is at risk.
 
+pub mod arbiter;
 mod boot;
 pub mod config_check;
 pub mod daemon;
@@ -12,6 +13,7 @@ mod first_definitions;
 mod first_start;
 mod flow_workers;
 mod recovery;
+mod site;
 pub mod sockets;
 mod systemd;
 mod threads;

@@ -15,6 +15,7 @@ use crate::ids::{
 };
 use crate::once::Once;
 use crate::resource::{MessageClaim, ResourceEvent};
+use crate::site::{SiteCommand, Takeover};
 
 /// All that a leader put into one entry: the commands of several streams under one stamp.
 #[derive(Clone, PartialEq, Debug)]
@@ -60,6 +61,8 @@ pub enum LeaderCommand {
         /// Its incarnation.
         incarnation: Incarnation,
     },
+    /// This site's reign begins. Only in an entry whose context says so. Not before level 3.
+    Takeover(Box<Takeover>),
 }
 
 /// An application message as replicated: what is stored once and delivered many times.
@@ -547,6 +550,8 @@ pub enum Command {
     // ---- control ----
     /// Change what operators define. Not before level 3.
     Define(Box<crate::definitions::Proposal>),
+    /// Change the role of this site. Not before level 3.
+    Site(SiteCommand),
     /// Add a route. A filter's targets are a set: adding one twice needs one removal.
     RouteAdd {
         /// Topic filter.

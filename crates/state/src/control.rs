@@ -9,6 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use quorate_codec::{Text, TopicFilter};
 
 use crate::command::{AdvertisedListener, Command, Duty, NodeRecord, RouteTarget};
@@ -19,6 +20,7 @@ use crate::group_state::{Apply, GroupState, Place};
 use crate::hash::partition_of_client;
 use crate::ids::{CONTROL, GroupId, Incarnation, LogIndex, MessageRef, NodeId, Timestamp};
 use crate::limits::LISTENERS_PER_NODE_MAX;
+use crate::site::{Standing, Takeover};
 use crate::wire::{Reader, own_filter, own_text};
 
 mod checkpoint;
@@ -26,11 +28,13 @@ mod history;
 mod plan;
 mod refound;
 mod removal;
+mod site;
 
 pub use history::{Ancestor, History};
 pub use removal::{MemberState, Move, RemovalState};
 
 use removal::{Members, Wish};
+pub use site::PASSIVE_SITE;
 
 /// Why a node gets no identity: see [`Control::is_stranger`].
 const STRANGER: &str = "the member of this name was at another peer address when it was last up, and may come back: if this machine is \
@@ -103,6 +107,9 @@ pub const POSITIONS_LEVEL: u32 = 3;
 
 /// From this level on, a message can be taken only once by its identifier.
 pub const ONCE_LEVEL: u32 = 3;
+
+/// From this level on, a cluster can be one of two sites.
+pub const SITES_LEVEL: u32 = 3;
 
 /// What is fixed when a cluster is bootstrapped.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -180,8 +187,19 @@ pub struct Control {
     /// Who the members of groups are, as their leaders told.
     members: BTreeMap<GroupId, Members>,
     definitions: Definitions,
-    /// The parent first. Only a restore changes them, and it stores the state whole.
+    /// The parent first.
     ancestors: Vec<Ancestor>,
+    /// Set unless the history is the one that the cluster was founded with.
+    history: Option<History>,
+    standing: Option<Standing>,
+    /// While this site follows: the other site's own part of control.
+    guest: Option<Box<Control>>,
+    /// The guest is swapped in, for one entry.
+    is_guest: bool,
+    /// See [`Control::opening`].
+    opening: Bytes,
+    /// Ancestors, history, standing, guest or opening differ from the checkpoint.
+    dirty_site: bool,
     dirty_nodes: BTreeSet<NodeId>,
     dirty_placement: BTreeSet<GroupId>,
     dirty_routes: BTreeSet<TopicFilter>,
@@ -229,6 +247,12 @@ impl Control {
             members: BTreeMap::new(),
             definitions: Definitions::default(),
             ancestors: Vec::new(),
+            history: None,
+            standing: None,
+            guest: None,
+            is_guest: false,
+            opening: Bytes::new(),
+            dirty_site: false,
             dirty_nodes: BTreeSet::new(),
             dirty_placement: BTreeSet::new(),
             dirty_routes: BTreeSet::new(),
@@ -397,7 +421,15 @@ impl Control {
         self.state.reply(place, Reply::refused(why), effects);
     }
 
+    /// Whether a route leads to a node of the other site.
+    fn is_guests(&self, target: RouteTarget) -> bool {
+        self.is_guest && !matches!(target, RouteTarget::Partition(_))
+    }
+
     fn route_add(&mut self, filter: &TopicFilter, target: RouteTarget, effects: &mut Vec<Effect>) {
+        if self.is_guests(target) {
+            return;
+        }
         let filter = own_filter(filter);
         if self.routes.entry(filter.clone()).or_default().insert(target) {
             self.dirty_routes.insert(filter.clone());
@@ -406,6 +438,9 @@ impl Control {
     }
 
     fn route_remove(&mut self, filter: &TopicFilter, target: RouteTarget, effects: &mut Vec<Effect>) {
+        if self.is_guests(target) {
+            return;
+        }
         let Some(targets) = self.routes.get_mut(filter) else { return };
         if !targets.remove(&target) {
             return;
@@ -579,8 +614,11 @@ impl Control {
                 self.route_remove(&filter, target, effects);
             }
         }
-        for partition in 1..=self.config.partitions {
-            self.state.post(GroupId(partition), &Command::NodeDown { node, incarnation });
+        // The partitions of a standby know only the other site's nodes.
+        if !self.follows() {
+            for partition in 1..=self.config.partitions {
+                self.state.post(GroupId(partition), &Command::NodeDown { node, incarnation });
+            }
         }
         effects.push(Effect::NodeDown { node, incarnation });
     }
@@ -708,11 +746,36 @@ impl Apply for Control {
         self.declare_lost(node, incarnation, effects);
     }
 
+    fn taken_over(&mut self, takeover: &Takeover, effects: &mut Vec<Effect>) {
+        self.take_over(takeover, effects);
+    }
+
+    fn first_alive(&self, _from: LogIndex) -> Option<LogIndex> {
+        None
+    }
+
+    fn has_own_part(&self) -> bool {
+        true
+    }
+
+    fn shares_entries(&self) -> bool {
+        !self.follows()
+    }
+
     fn command(&mut self, place: Place, command: Reader<'_>, effects: &mut Vec<Effect>) {
         let Ok(command) = Command::read(command) else {
             return self.refuse(place, "the command cannot be read", effects);
         };
         match command {
+            Command::Define(_)
+            | Command::Finalize { .. }
+            | Command::SetLimits { .. }
+            | Command::Backup { .. }
+                if self.follows() =>
+            {
+                self.refuse(place, PASSIVE_SITE, effects);
+            }
+            Command::Site(command) => self.site_command(place, command, effects),
             Command::RouteAdd { filter, target } => self.route_add(&filter, target, effects),
             Command::RouteRemove { filter, target } => self.route_remove(&filter, target, effects),
             Command::NodeUp { node } => self.node_up(place, &node, effects),

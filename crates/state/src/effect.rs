@@ -82,6 +82,10 @@ pub enum Effect {
     },
     /// Control: the definitions changed.
     Defined(Box<crate::definitions::DefinitionsUpdate>),
+    /// The site has begun or ended a reign in this group, or begun to fill it: what was on its way to the group counts no more.
+    Turned,
+    /// Control: a fill has replaced routes and definitions.
+    Replaced,
     /// Control: nodes or placement changed.
     MembershipChanged,
     /// Control: a node's incarnation was declared dead.

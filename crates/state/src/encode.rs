@@ -12,6 +12,7 @@ use crate::command::{
     PublishTarget, RouteTarget, SessionExpiry, Voucher, Will, WillAuthor,
 };
 use crate::config::SessionLimits;
+use crate::field::Field;
 use crate::flow::FlowSession;
 use crate::ids::{
     BackupId, Epoch, GroupId, Incarnation, LogIndex, NodeId, Owner, SessionId, StreamSeq, WillId,
@@ -72,6 +73,7 @@ pub(crate) mod tag {
     pub(crate) const NODE_REMOVE: u8 = 42;
     pub(crate) const MEMBERS: u8 = 43;
     pub(crate) const DEFINE: u8 = 44;
+    pub(crate) const SITE: u8 = 45;
     pub(crate) const SET_FLOW: u8 = 48;
     pub(crate) const AWAIT_FLOW: u8 = 49;
     pub(crate) const FLOW_SEEDED: u8 = 50;
@@ -608,6 +610,10 @@ impl Command {
                 limits.encode(out);
                 replaces.encode(out);
             }
+            Self::Site(command) => {
+                out.put_u8(tag::SITE);
+                command.to_bytes().put(out);
+            }
             Self::Define(proposal) => {
                 out.put_u8(tag::DEFINE);
                 definitions::put_proposal(out, proposal);
@@ -822,6 +828,7 @@ impl Command {
                 limits: SessionLimits::decode(&mut reader)?,
                 replaces: SessionLimits::decode(&mut reader)?,
             },
+            tag::SITE => Self::Site(field(&mut reader)?),
             tag::DEFINE => Self::Define(Box::new(definitions::proposal(&mut reader)?)),
             tag::FINALIZE => Self::Finalize { level: reader.u32()? },
             tag::NODE_REMOVE => {
@@ -1047,9 +1054,16 @@ pub(crate) fn node_record(reader: &mut Reader<'_>) -> Result<NodeRecord, DecodeE
     Ok(NodeRecord { id, name, disk, incarnation, peer, mqtt, admin, zone, version, level })
 }
 
+/// Reads a value that has its length before it.
+fn field<T: Field>(reader: &mut Reader<'_>) -> Result<T, DecodeError> {
+    let length = reader.length()?;
+    T::of_bytes(&reader.shared(length)?)
+}
+
 const LEADER_OUTBOX_APPLIED: u8 = 1;
 const LEADER_TICK: u8 = 2;
 const LEADER_NODE_LOST: u8 = 3;
+const LEADER_TAKEOVER: u8 = 4;
 
 impl LeaderCommand {
     pub(crate) fn encode(&self, out: &mut BytesMut) {
@@ -1058,6 +1072,10 @@ impl LeaderCommand {
                 out.put_u8(LEADER_OUTBOX_APPLIED);
                 out.put_u32_le(to.0);
                 out.put_u64_le(seq.0);
+            }
+            Self::Takeover(takeover) => {
+                out.put_u8(LEADER_TAKEOVER);
+                takeover.to_bytes().put(out);
             }
             Self::Tick => out.put_u8(LEADER_TICK),
             Self::NodeLost { node, incarnation } => {
@@ -1075,6 +1093,7 @@ impl LeaderCommand {
                 Ok(Self::OutboxApplied { to: GroupId(reader.u32()?), seq: StreamSeq(reader.u64()?) })
             }
             LEADER_TICK => Ok(Self::Tick),
+            LEADER_TAKEOVER => field(reader).map(Self::Takeover),
             LEADER_NODE_LOST => {
                 Ok(Self::NodeLost { node: NodeId(reader.u64()?), incarnation: Incarnation(reader.u64()?) })
             }

@@ -211,6 +211,11 @@ pub(crate) struct SegmentView<'a> {
 }
 
 impl<'a> SegmentView<'a> {
+    /// The position of its last command.
+    pub(crate) fn last(&self) -> StreamSeq {
+        StreamSeq(self.first.0.saturating_add(self.count.into()).saturating_sub(1))
+    }
+
     /// Commands with their positions; after an error there are no more.
     pub(crate) fn commands(self) -> impl Iterator<Item = Result<(StreamSeq, Reader<'a>), DecodeError>> {
         let mut reader = self.commands;

@@ -17,6 +17,8 @@ use crate::ids::{
 };
 use crate::outbox::{OutboxChange, OutboxItem, Outboxes};
 use crate::record::{Changes, Key, KeyReader, RestoreError, kind};
+use crate::site::trail::Trail;
+use crate::site::{Location, Mode, Takeover};
 use crate::stream::{Streams, Take};
 use crate::wire::Reader;
 
@@ -33,9 +35,13 @@ pub(crate) struct GroupState {
     grown: BTreeSet<GroupId>,
     /// An entry was applied since the last checkpoint.
     pub(crate) moved: bool,
+    /// Set if the cluster is one of two sites.
+    pub(crate) trail: Option<Box<Trail>>,
+    /// A fill has replaced the state: the next checkpoint writes all of it, and deletes what is left of these keys.
+    pub(crate) replaced: Option<BTreeSet<Vec<u8>>>,
 }
 
-/// Where a command is: in which stream, and in which entry.
+/// Where a command is: in which stream, and at which position.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Place {
     pub(crate) stream: StreamId,
@@ -56,8 +62,24 @@ pub(crate) trait Apply {
     /// The leader has seen the lease of an incarnation end.
     fn node_lost(&mut self, node: NodeId, incarnation: Incarnation, effects: &mut Vec<Effect>);
 
+    /// A reign begins.
+    fn taken_over(&mut self, takeover: &Takeover, effects: &mut Vec<Effect>);
+    /// The first position from `from` on whose bodies are needed.
+    fn first_alive(&self, from: LogIndex) -> Option<LogIndex>;
+    /// Whether a standby has state of its own in this group, which its own entries change.
+    fn has_own_part(&self) -> bool;
+    /// Whether the entry being applied may change what both sites share.
+    fn shares_entries(&self) -> bool;
     /// Applies the command that fills the reader.
     fn command(&mut self, place: Place, command: Reader<'_>, effects: &mut Vec<Effect>);
+
+    /// Forgets the place of some entries that nothing refers to.
+    fn sweep_places(&mut self) {
+        if let Some(mut trail) = self.group_state().trail.take() {
+            trail.swept = trail.places.sweep(trail.swept, |from| self.first_alive(from));
+            self.group_state().trail = Some(trail);
+        }
+    }
 }
 
 /// Applies an entry.
@@ -73,8 +95,32 @@ pub(crate) fn apply_entry(
     }
     state.applied = index;
     state.moved = true;
+    match &mut state.trail {
+        None => apply_batch(machine, index, data, effects),
+        Some(trail) if trail.progress.mode == Mode::Writing => {
+            let position = trail.advance(index, data);
+            apply_batch(machine, position, data, effects);
+            machine.sweep_places();
+        }
+        Some(_) => {
+            if machine.has_own_part() {
+                apply_batch(machine, index, data, effects);
+            }
+        }
+    }
+}
+
+/// Applies the data of the entry that has this position.
+pub(crate) fn apply_batch(
+    machine: &mut impl Apply,
+    index: LogIndex,
+    data: &Bytes,
+    effects: &mut Vec<Effect>,
+) {
     // Entries without data are the consensus layer's own.
     let Ok(batch) = BatchView::new(data) else { return };
+    let shares = machine.shares_entries();
+    let state = machine.group_state();
     state.now = state.now.max(batch.stamp());
     if state.hold.expire(state.now) {
         effects.push(Effect::HoldEnded);
@@ -82,6 +128,10 @@ pub(crate) fn apply_entry(
     machine.advance(effects);
     for item in batch.items() {
         match item {
+            // A standby's groups tell each other nothing. These were proposed before the site's reign had ended.
+            Ok(Item::Segment(SegmentView { stream: StreamId::Group(_), .. }))
+            | Ok(Item::Leader(LeaderCommand::OutboxApplied { .. }))
+                if !shares => {}
             Ok(Item::Segment(segment)) => apply_segment(machine, index, segment, effects),
             // A backup needs what is there. The leader says it again when the hold has ended.
             Ok(Item::Leader(LeaderCommand::OutboxApplied { .. })) if machine.group_state().hold.is_on() => {}
@@ -93,6 +143,7 @@ pub(crate) fn apply_entry(
             Ok(Item::Leader(LeaderCommand::NodeLost { node, incarnation })) => {
                 machine.node_lost(node, incarnation, effects);
             }
+            Ok(Item::Leader(LeaderCommand::Takeover(takeover))) => machine.taken_over(&takeover, effects),
             Err(_) => break,
         }
     }
@@ -122,6 +173,26 @@ fn apply_segment(
 }
 
 impl GroupState {
+    /// The last entry's position in the history that sites share. It is the index until the cluster has followed another.
+    pub(crate) fn position(&self) -> LogIndex {
+        self.trail.as_ref().map_or(self.applied, |trail| trail.progress.position)
+    }
+
+    /// Where the entry of a position lies in the log.
+    pub(crate) fn locate(&self, position: LogIndex) -> Option<Location> {
+        match &self.trail {
+            None => Some(Location { index: position, window: None }),
+            Some(trail) => trail.places.locate(position),
+        }
+    }
+
+    /// Of control: swaps what each site has for itself.
+    pub(crate) fn swap_own_part(&mut self, other: &mut GroupState) {
+        std::mem::swap(&mut self.now, &mut other.now);
+        std::mem::swap(&mut self.hold, &mut other.hold);
+        self.streams.swap_nodes(&mut other.streams);
+    }
+
     /// Answers a command and keeps the answer until its source has seen it.
     pub(crate) fn reply(&mut self, place: Place, reply: Reply, effects: &mut Vec<Effect>) {
         self.streams.keep(place.stream, place.seq, reply.clone());
@@ -194,7 +265,11 @@ impl GroupState {
         let outboxes = heads.chain(commands).map(outbox_record);
         let outboxes = outboxes.filter_map(|(key, content)| Some((key, content?)));
         let hold = self.hold.record().map(|content| (hold_key(), content));
-        nodes.chain(groups).chain(outboxes).chain(hold)
+        nodes
+            .chain(groups)
+            .chain(outboxes)
+            .chain(hold)
+            .chain(self.trail.iter().flat_map(|trail| trail.records()))
     }
 
     /// Records of streams and outboxes that differ from the checkpoint.
@@ -208,6 +283,9 @@ impl GroupState {
         self.streams.stored();
         changes.extend(self.outboxes.changes().into_iter().map(outbox_record));
         changes.extend(self.hold.change().map(|content| (hold_key(), content)));
+        if let Some(trail) = &mut self.trail {
+            trail.changes(self.moved, changes);
+        }
         self.moved = false;
     }
 }
@@ -250,6 +328,9 @@ impl GroupState {
                 }
             }
             kind::HOLD => self.hold = Hold::restore(content).map_err(bad)?,
+            kind::TRAIL..=kind::FILL_RECORD => {
+                self.trail.get_or_insert_with(|| Box::new(Trail::blank())).restore(key, content)?;
+            }
             kind => return Err(RestoreError::Key { kind }),
         }
         key.done()

@@ -81,6 +81,19 @@ id!(
     BackupId(u64)
 );
 
+id!(
+    /// One of two clusters that follow each other: the first half of the cluster's identity.
+    SiteId(u64)
+);
+id!(
+    /// Counts the reigns of active sites. The first is 1.
+    SiteTerm(u64)
+);
+id!(
+    /// Counts the fills of one site. The first is 1.
+    FillId(u64)
+);
+
 /// The control group.
 pub const CONTROL: GroupId = GroupId(0);
 

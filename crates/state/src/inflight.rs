@@ -138,6 +138,11 @@ impl Inflight {
         message
     }
 
+    /// Leaves out half of all packet identifiers.
+    pub(crate) fn skip_packet_ids(&mut self) {
+        self.next_cursor += PACKET_IDS / 2;
+    }
+
     /// Whether the cursor's packet identifier is in use: by a message at least one whole round behind.
     fn is_taken(&self, cursor: u64) -> bool {
         let mut behind = self.messages.iter().take_while(|message| message.cursor + PACKET_IDS <= cursor);

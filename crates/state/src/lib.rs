@@ -14,6 +14,7 @@ pub mod control;
 pub mod definitions;
 pub mod effect;
 pub mod entry;
+pub mod field;
 pub mod fit;
 pub mod flow;
 pub mod hash;
@@ -23,6 +24,7 @@ pub mod machine;
 pub mod once;
 pub mod partition;
 pub mod resource;
+pub mod site;
 pub mod topic_trie;
 
 mod deferred;

@@ -26,6 +26,9 @@ pub const DISPLACED_MAX: usize = 32;
 /// replicated time. Clients try again after one second, or after a few.
 pub const RETURN_MS: u64 = 5_000;
 
+/// Incarnations that a node may use up in one site term. A node that restarts every second takes 31 years for them.
+pub const INCARNATIONS_PER_SITE_TERM: u64 = 1_000_000_000;
+
 /// Distinct sets of subscription identifiers per session that queued messages refer to. More than this needs
 /// overlapping subscriptions in thousands of combinations; such messages then go out without identifiers.
 pub const IDENTIFIER_SETS_MAX: usize = 4_096;

@@ -11,6 +11,8 @@ use crate::group_state::apply_entry;
 use crate::ids::{GroupId, LogIndex, StreamId, StreamSeq, Timestamp};
 use crate::outbox::OutboxItem;
 use crate::partition::Partition;
+use crate::site::apply::apply_step;
+use crate::site::{Location, Progress, Step};
 
 /// A replicated state machine.
 pub trait Machine {
@@ -48,6 +50,36 @@ macro_rules! machine {
             /// Applies the entry at `index`; see [`Machine::apply`].
             pub fn apply(&mut self, index: LogIndex, data: &Bytes, effects: &mut Vec<Effect>) {
                 apply_entry(self, index, data, effects);
+            }
+
+            /// Applies an entry whose context is a step. As total as [`Machine::apply`].
+            pub fn apply_step(
+                &mut self,
+                index: LogIndex,
+                step: Step,
+                data: &Bytes,
+                effects: &mut Vec<Effect>,
+            ) {
+                apply_step(self, index, (step, data), effects);
+            }
+
+            /// The position of the last entry: what references to messages count in. It is the index until the cluster has
+            /// followed another site.
+            #[must_use]
+            pub fn position(&self) -> LogIndex {
+                self.state.position()
+            }
+
+            /// Where the entry of a position lies in the log; `None` if nothing refers to it any more.
+            #[must_use]
+            pub fn locate(&self, position: LogIndex) -> Option<Location> {
+                self.state.locate(position)
+            }
+
+            /// How far the group is in the history that two sites share; `None` if the cluster is no site.
+            #[must_use]
+            pub fn progress(&self) -> Option<Progress> {
+                self.state.trail.as_ref().map(|trail| Progress { time: self.shared_time(), ..trail.progress })
             }
 
             /// The last applied entry.

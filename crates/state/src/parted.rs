@@ -51,6 +51,16 @@ impl PartedWills {
         Some(will)
     }
 
+    /// Gives every client until then to come back.
+    pub(crate) fn prolong(&mut self, until: Timestamp) {
+        for (client_id, will) in self.by_client.clone() {
+            self.insert(
+                client_id,
+                PartedWill { until: until.max(will.until), due: until.max(will.due), ..will },
+            );
+        }
+    }
+
     /// Leaves out those whose message is gone; how many.
     pub(crate) fn drop_where(&mut self, gone: impl Fn(MessageRef) -> bool) -> u64 {
         let lost = self.by_client.iter().filter(|(_, will)| gone(will.owed.message));

@@ -29,6 +29,7 @@ use crate::parted::PartedWills;
 use crate::retained::Retained;
 use crate::session::{DirtySessions, Presence, Session, Sessions};
 use crate::share::{Shares, Terms};
+use crate::site::Takeover;
 use crate::subscription::Subscribers;
 use crate::taken::Taken;
 use crate::topic_trie::TopicTrie;
@@ -46,6 +47,7 @@ mod publish_once;
 mod resource;
 mod share;
 mod share_member;
+mod site;
 mod subscribe;
 mod takeover;
 mod walk;
@@ -225,18 +227,6 @@ impl Partition {
     #[must_use]
     pub fn identifiers(&self, session: SessionId, set: u16) -> &[u32] {
         self.sessions.get(session).map_or(&[], |session| session.identifiers.set(set))
-    }
-
-    /// Whether some message of the entry is still queued, inflight or retained: then its body is needed.
-    #[must_use]
-    pub fn live(&self, index: LogIndex) -> bool {
-        self.live.count(index) > 0
-    }
-
-    /// The first entry from `from` on whose bodies are needed.
-    #[must_use]
-    pub fn live_from(&self, from: LogIndex) -> Option<LogIndex> {
-        self.live.first_from(from)
     }
 
     /// The session of a client identifier.
@@ -613,6 +603,7 @@ impl Partition {
             | Command::NodeRemove { .. }
             | Command::Members { .. }
             | Command::Define(_)
+            | Command::Site(_)
             | Command::Finalize { .. } => {
                 self.state.reply(place, Reply::refused("not a command for a partition"), effects);
             }
@@ -644,6 +635,22 @@ impl Apply for Partition {
 
     fn node_lost(&mut self, _node: NodeId, _incarnation: Incarnation, _effects: &mut Vec<Effect>) {
         // Control alone knows nodes, and tells partitions by commands.
+    }
+
+    fn taken_over(&mut self, takeover: &Takeover, effects: &mut Vec<Effect>) {
+        self.take_over(takeover, effects);
+    }
+
+    fn first_alive(&self, from: LogIndex) -> Option<LogIndex> {
+        self.live.first_from(from)
+    }
+
+    fn has_own_part(&self) -> bool {
+        false
+    }
+
+    fn shares_entries(&self) -> bool {
+        true
     }
 
     fn command(&mut self, place: Place, command: Reader<'_>, effects: &mut Vec<Effect>) {

@@ -5,6 +5,8 @@
 //! the records of a state depend on the state only, not on earlier checkpoints.
 //! The version is in the META record. See: docs/formats/checkpoint.md.
 
+use std::collections::BTreeSet;
+
 use bytes::{BufMut, BytesMut};
 use thiserror::Error;
 
@@ -31,6 +33,14 @@ pub(crate) mod kind {
     pub(crate) const OUTBOX_COMMAND: u8 = 4;
     /// No key: the backup that holds the outboxes.
     pub(crate) const HOLD: u8 = 5;
+    /// No key: how far the group is in the history that two sites share.
+    pub(crate) const TRAIL: u8 = 6;
+    /// Position: where entries from there on lie in the log.
+    pub(crate) const RUN: u8 = 7;
+    /// Index at the active site: where a fill has put that entry.
+    pub(crate) const FILL_BODY: u8 = 8;
+    /// Number: a record that a fill has brought.
+    pub(crate) const FILL_RECORD: u8 = 9;
     /// Session: identity, connection, expiry.
     pub(crate) const SESSION: u8 = 16;
     /// Filter: position of its route in the outbox to control.
@@ -81,6 +91,14 @@ pub(crate) mod kind {
     pub(crate) const CHANGE: u8 = 39;
     /// No key (control): the histories from which the cluster was restored.
     pub(crate) const ANCESTORS: u8 = 40;
+    /// No key (control): the role of the site.
+    pub(crate) const STANDING: u8 = 41;
+    /// No key (control): the other site's own part of control.
+    pub(crate) const GUEST: u8 = 42;
+    /// No key (control): the history, unless the cluster was founded with it.
+    pub(crate) const HISTORY: u8 = 43;
+    /// No key (control): this site's own part at the beginning of its last reign.
+    pub(crate) const OPENING: u8 = 44;
     /// Will: it has left and has not arrived everywhere.
     pub(crate) const LEAVING_WILL: u8 = 48;
     /// Client identifier: the will of a connection that the cluster ended.
@@ -97,6 +115,19 @@ pub(crate) mod kind {
     pub(crate) const TAKEN: u8 = 54;
     /// Session, resource: how far the events of a resource have come at a publisher.
     pub(crate) const RESOURCE: u8 = 55;
+}
+
+/// The changes that replace a checkpoint which may have these keys with these records.
+pub(crate) fn rewritten(
+    mut keys: BTreeSet<Vec<u8>>,
+    records: impl Iterator<Item = (Vec<u8>, Vec<u8>)>,
+) -> Changes {
+    let mut changes: Changes = records.map(|(key, content)| (key, Some(content))).collect();
+    for (key, _) in &changes {
+        keys.remove(key);
+    }
+    changes.extend(keys.into_iter().map(|key| (key, None)));
+    changes
 }
 
 /// Builds a key.

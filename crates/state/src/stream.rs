@@ -160,6 +160,10 @@ impl Streams {
         true
     }
 
+    pub(crate) fn swap_nodes(&mut self, other: &mut Streams) {
+        std::mem::swap(&mut self.nodes, &mut other.nodes);
+    }
+
     /// The highest incarnation of any node that is known here, alive or dead.
     pub(crate) fn incarnation_max(&self) -> Option<Incarnation> {
         self.nodes.values().map(|known| known.dead.unwrap_or_default().max(known.incarnation)).max()

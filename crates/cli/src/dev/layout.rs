@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, anyhow};
 use serde::Deserialize;
 
+use super::sites::{self, SitePlan};
 use crate::limits::DEV_NODES_MAX;
 
 /// MQTT port when none is given; only then do the WebSocket ports start at [`WEBSOCKET_PORT`].
@@ -44,6 +45,8 @@ pub struct NodePlan {
     pub admin: SocketAddr,
     /// Peers; `None` when the node is alone.
     pub peer: Option<SocketAddr>,
+    /// Set with `--sites 2`.
+    pub site: Option<SitePlan>,
 }
 
 /// The addresses of all nodes, or the reason why there are none.
@@ -74,8 +77,14 @@ pub fn plan(nodes: u16, mqtt_port: u16, admin_port: u16) -> Result<Vec<NodePlan>
             websocket: port("WebSocket", websocket_port, at)?,
             admin: port("admin", Some(admin_port), at)?,
             peer,
+            site: None,
         });
     }
+    distinct(plans)
+}
+
+/// The plans, unless they use an address twice.
+pub fn distinct(plans: Vec<NodePlan>) -> Result<Vec<NodePlan>, String> {
     match doubled(&plans) {
         Some(address) => Err(format!("{address} would be used twice; choose other first ports")),
         None => Ok(plans),
@@ -90,6 +99,7 @@ impl NodePlan {
             Some(("WebSocket", self.websocket)),
             Some(("admin", self.admin)),
             self.peer.map(|peer| ("peer", peer)),
+            self.site.as_ref().map(|site| ("site", site.bind)),
         ]
         .into_iter()
         .flatten()
@@ -97,7 +107,17 @@ impl NodePlan {
 
     /// Its directory below `dir`.
     pub fn dir(&self, dir: &Path) -> PathBuf {
-        dir.join(&self.name)
+        dir.join(self.label())
+    }
+
+    /// Its name, after that of its site.
+    pub fn label(&self) -> String {
+        self.site_name().map_or_else(|| self.name.clone(), |site| format!("{site}/{}", self.name))
+    }
+
+    /// The name of its site.
+    pub fn site_name(&self) -> Option<&'static str> {
+        self.site.as_ref().map(|site| site.name)
     }
 
     /// Its configuration file below `dir`.
@@ -122,7 +142,7 @@ pub fn taken(plans: &[NodePlan]) -> Vec<String> {
     for plan in plans {
         for (what, address) in plan.addresses() {
             if let Err(error) = TcpListener::bind(address) {
-                problems.push(format!("{} needs {address} ({what}): {error}", plan.name));
+                problems.push(format!("{} needs {address} ({what}): {error}", plan.label()));
             }
         }
     }
@@ -149,13 +169,14 @@ pub fn config_text(plans: &[NodePlan], node: &NodePlan) -> String {
             name = node.name,
         ));
         text.push_str("\n[cluster]\nname = \"dev\"\nbootstrap = [\n");
-        for plan in plans {
+        for plan in plans.iter().filter(|plan| plan.site_name() == node.site_name()) {
             if let Some(peer) = plan.peer {
                 text.push_str(&format!("  {{ name = \"{}\", peer = \"{peer}\" }},\n", plan.name));
             }
         }
         text.push_str(&format!("]\npartitions = {PARTITIONS}\n"));
     }
+    text.extend(node.site.as_ref().map(|site| sites::config_text(plans, site)));
     text.push_str(&format!("\n[secrets]\nkey_file = \"../{KEY_FILE}\"\n"));
     text.push_str("\n[log]\nformat = \"text\"\n");
     text
@@ -185,7 +206,7 @@ struct ExistingAdmin {
 pub fn write(dir: &Path, plans: &[NodePlan]) -> anyhow::Result<()> {
     if let Some(more) = node_dirs(dir)?.into_iter().find(|path| {
         let name = path.file_name().unwrap_or_default();
-        !plans.iter().any(|plan| name == plan.name.as_str())
+        !plans.iter().any(|plan| name == plan.label().as_str())
     }) {
         return Err(anyhow!("{} exists: the directory was created for more nodes", more.display()));
     }
@@ -227,7 +248,7 @@ fn check_existing(file: &Path, plan: &NodePlan) -> anyhow::Result<()> {
 /// Removes what an earlier run made in `dir`: the node directories and the certificates, nothing else.
 pub fn remove(dir: &Path) -> anyhow::Result<()> {
     let mut paths = node_dirs(dir)?;
-    paths.push(dir.join("tls"));
+    paths.extend(["tls", sites::ARBITER].into_iter().chain(sites::NAMES).map(|name| dir.join(name)));
     for path in paths.into_iter().filter(|path| path.exists()) {
         fs::remove_dir_all(&path).with_context(|| format!("remove {}", path.display()))?;
     }

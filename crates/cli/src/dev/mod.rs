@@ -9,9 +9,11 @@ mod cert;
 mod layout;
 mod logs;
 mod secure;
+mod sites;
 mod welcome;
 
 use std::fs::File;
+use std::net::SocketAddr;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
@@ -43,6 +45,9 @@ pub struct DevArgs {
     /// Number of nodes
     #[arg(long, default_value_t = 3)]
     nodes: u16,
+    /// With 2, start two clusters of that many nodes, east and west, and their arbiter. The ports of west are 10 higher
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=2))]
+    sites: u8,
     /// Directory for configuration, certificates and data; kept between runs
     #[arg(long, default_value = "./quorate-dev")]
     dir: PathBuf,
@@ -69,6 +74,8 @@ struct Ready<'a> {
     nodes: Vec<ReadyNode<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     secure: Option<&'a Secrets>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    arbiter_pid: Option<u32>,
 }
 
 #[derive(Serialize)]
@@ -77,6 +84,8 @@ struct ReadyNode<'a> {
     pid: u32,
     mqtt: String,
     admin: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    site: Option<&'a str>,
 }
 
 /// A started node. `_pipe` is the standard input that the node watches.
@@ -94,9 +103,14 @@ pub async fn run(args: DevArgs) -> Outcome {
     let plans = prepare(&args)?;
     let mut terminate = signal(SignalKind::terminate()).context("listen for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("listen for SIGINT")?;
+    let arbiter = plans
+        .first()
+        .and_then(|plan| plan.site.as_ref())
+        .map(|site| start_arbiter(&args, site.arbiter))
+        .transpose()?;
     let (mut nodes, mut ended) = start(&args, plans)?;
     let outcome = tokio::select! {
-        outcome = watch(&args, &mut nodes, &mut ended) => outcome,
+        outcome = watch(&args, &mut nodes, &mut ended, arbiter.as_ref().and_then(Child::id)) => outcome,
         _ = interrupt.recv() => Ok(()),
         _ = terminate.recv() => Ok(()),
     };
@@ -106,7 +120,8 @@ pub async fn run(args: DevArgs) -> Outcome {
 
 /// Plans the ports and writes the directory.
 fn prepare(args: &DevArgs) -> Outcome<Vec<layout::NodePlan>> {
-    let plans = layout::plan(args.nodes, args.mqtt_port, args.admin_port).map_err(Failure::usage)?;
+    let plan = if args.sites == 1 { layout::plan } else { sites::plan };
+    let plans = plan(args.nodes, args.mqtt_port, args.admin_port).map_err(Failure::usage)?;
     let taken = layout::taken(&plans);
     if !taken.is_empty() {
         return Err(Failure::usage(format!("some ports are taken:\n  {}", taken.join("\n  ")))
@@ -122,12 +137,32 @@ fn prepare(args: &DevArgs) -> Outcome<Vec<layout::NodePlan>> {
         Failure::new(Exit::Usage, error.context(format!("cannot reuse {}", args.dir.display())))
             .hint("repeat the flags it was created with, choose another --dir, or start over with --fresh")
     })?;
+    if args.sites > 1 {
+        sites::ensure_secrets(&args.dir, &plans)?;
+        return Ok(plans);
+    }
     secure::ensure_key(&args.dir.join(layout::KEY_FILE))?;
     if plans.len() > 1 {
         let names: Vec<String> = plans.iter().map(|plan| plan.name.clone()).collect();
         cert::ensure(&args.dir.join("tls"), &names)?;
     }
     Ok(plans)
+}
+
+/// The arbiter ends when it is dropped.
+fn start_arbiter(args: &DevArgs, bind: SocketAddr) -> Outcome<Child> {
+    if let Err(error) = std::net::TcpListener::bind(bind) {
+        return Err(Failure::usage(format!("the arbiter needs {bind}: {error}"))
+            .hint("choose other ports with --mqtt-port"));
+    }
+    let mut command = Command::new(std::env::current_exe().context("find this program")?);
+    command.args(sites::arbiter_arguments(&args.dir, bind)).arg("--exit-with-parent").process_group(0);
+    command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped()).kill_on_drop(true);
+    let mut child = command.spawn().context("start the arbiter")?;
+    let log = args.dir.join("arbiter.log");
+    let log = (!args.json).then(|| File::create(&log).with_context(|| format!("create {}", log.display())));
+    logs::forward(sites::ARBITER, child.stderr.take(), log.transpose()?);
+    Ok(child)
 }
 
 fn start(args: &DevArgs, plans: Vec<layout::NodePlan>) -> anyhow::Result<(Vec<Node>, Ended)> {
@@ -147,8 +182,8 @@ fn start(args: &DevArgs, plans: Vec<layout::NodePlan>) -> anyhow::Result<(Vec<No
         // If this function fails half way, the pipes close and the nodes started so far end.
         let mut child = Command::from(command).spawn().with_context(|| format!("start {}", plan.name))?;
         let pid = child.id().context("a child that was not waited for has a process id")?;
-        logs::forward(&plan.name, child.stdout.take(), None);
-        logs::forward(&plan.name, child.stderr.take(), log);
+        logs::forward(&plan.label(), child.stdout.take(), None);
+        logs::forward(&plan.label(), child.stderr.take(), log);
         nodes.push(Node { plan, pid, ended: false, _pipe: child.stdin.take() });
         ended.spawn(wait(at, child));
     }
@@ -160,24 +195,24 @@ async fn wait(at: usize, mut child: Child) -> (usize, std::io::Result<ExitStatus
 }
 
 /// Waits until every node is ready, says so, then reports the nodes that end until none is left.
-async fn watch(args: &DevArgs, nodes: &mut [Node], ended: &mut Ended) -> Outcome {
+async fn watch(args: &DevArgs, nodes: &mut [Node], ended: &mut Ended, arbiter_pid: Option<u32>) -> Outcome {
     let admins: Vec<(String, String)> =
-        nodes.iter().map(|node| (node.plan.name.clone(), admin_url(node))).collect();
-    tokio::select! {
-        () = all_ready(&admins) => {}
+        nodes.iter().map(|node| (node.plan.label(), admin_url(node))).collect();
+    let active = tokio::select! {
+        active = all_ready(&admins) => active,
         Some(end) = ended.join_next() => {
             let (at, status) = end.context("wait for a node")?;
             let name = mark_ended(nodes, at);
             let error = anyhow!("{name} {} before the cluster was ready", describe(status));
             return Err(Failure::from(error).hint("see its log above"));
         }
-    }
-    if let Some((_, admin)) = admins.first().filter(|_| args.secure) {
+    };
+    if let Some(admin) = active.filter(|_| args.secure) {
         let hint = "if the token in the cluster's directory was changed or lost, start over with --fresh";
         Secrets::in_dir(&args.dir).establish(admin).await.map_err(|failure| failure.hint(hint))?;
     }
     let welcome = Welcome::new(&args.dir)?;
-    announce(args, &welcome, nodes)?;
+    announce(args, &welcome, nodes, arbiter_pid)?;
     while let Some(end) = ended.join_next().await {
         let (at, status) = end.context("wait for a node")?;
         let name = mark_ended(nodes, at);
@@ -199,7 +234,7 @@ fn admin_url(node: &Node) -> String {
 fn mark_ended(nodes: &mut [Node], at: usize) -> String {
     nodes.get_mut(at).map_or_else(String::new, |node| {
         node.ended = true;
-        node.plan.name.clone()
+        node.plan.label()
     })
 }
 
@@ -214,15 +249,19 @@ fn describe(status: std::io::Result<ExitStatus>) -> String {
     }
 }
 
-/// Returns when each `/readyz` has answered 200. Says every few seconds what it is waiting for.
-async fn all_ready(admins: &[(String, String)]) {
+/// Returns when each node is ready or a standby, with the admin address of a ready one. Says every few seconds what it is waiting for.
+async fn all_ready(admins: &[(String, String)]) -> Option<&String> {
     const PAUSE: Duration = Duration::from_millis(50);
     const TOLD_EVERY: Duration = Duration::from_secs(5);
-    let mut told = tokio::time::Instant::now();
+    let (mut told, mut active) = (tokio::time::Instant::now(), None);
     for (name, admin) in admins {
         loop {
             let problem = match http::get(admin, "/readyz").await {
-                Ok(response) if response.status == 200 => break,
+                Ok(response) if response.status == 200 => {
+                    active.get_or_insert(admin);
+                    break;
+                }
+                Ok(response) if is_passive(&response.body) => break,
                 Ok(response) => unready(&response.body),
                 Err(error) => format!("{:#}", anyhow::Error::from(error)),
             };
@@ -233,6 +272,15 @@ async fn all_ready(admins: &[(String, String)]) {
             tokio::time::sleep(PAUSE).await;
         }
     }
+    active
+}
+
+/// Whether a node lacks nothing but an active site, and that is not about to change.
+fn is_passive(body: &[u8]) -> bool {
+    let is_settled = |reason: &str| reason.ends_with("the standby") || reason.contains("fenced");
+    serde_json::from_slice::<Readiness>(body).is_ok_and(|readiness| {
+        readiness.failed().all(|clause| clause.name == "site" && is_settled(&clause.reason))
+    })
 }
 
 /// Why a node says it is not ready.
@@ -247,15 +295,21 @@ fn unready(body: &[u8]) -> String {
     }
 }
 
-fn announce(args: &DevArgs, welcome: &Welcome, nodes: &[Node]) -> anyhow::Result<()> {
+fn announce(
+    args: &DevArgs,
+    welcome: &Welcome,
+    nodes: &[Node],
+    arbiter_pid: Option<u32>,
+) -> anyhow::Result<()> {
     if args.json {
         let nodes = nodes.iter().map(|node| ReadyNode {
             name: &node.plan.name,
             pid: node.pid,
             mqtt: node.plan.mqtt.to_string(),
             admin: admin_url(node),
+            site: node.plan.site_name(),
         });
-        return output::print_json(&Ready { nodes: nodes.collect(), secure: welcome.secrets() });
+        return output::print_json(&Ready { nodes: nodes.collect(), secure: welcome.secrets(), arbiter_pid });
     }
     let nodes: Vec<_> = nodes.iter().map(|node| (&node.plan, node.pid)).collect();
     output::print(&welcome.text(&nodes))
@@ -312,12 +366,13 @@ mod tests {
     fn the_json_line_has_the_documented_form() {
         let nodes = vec![ReadyNode {
             name: "n1",
+            site: None,
             pid: 7,
             mqtt: "127.0.0.1:1883".into(),
             admin: "http://127.0.0.1:9883".into(),
         }];
         assert_eq!(
-            serde_json::to_string(&Ready { nodes, secure: None }).unwrap(),
+            serde_json::to_string(&Ready { nodes, arbiter_pid: None, secure: None }).unwrap(),
             r#"{"nodes":[{"name":"n1","pid":7,"mqtt":"127.0.0.1:1883","admin":"http://127.0.0.1:9883"}]}"#
         );
     }

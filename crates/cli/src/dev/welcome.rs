@@ -48,15 +48,20 @@ impl Welcome {
         let program = &self.program;
         let subject = if nodes.len() == 1 { "node" } else { "cluster" };
         let mut lines = vec![format!("The {subject} is ready for clients:")];
-        for (NodePlan { name, mqtt, websocket, admin, .. }, pid) in nodes {
+        for (plan @ NodePlan { mqtt, websocket, admin, .. }, pid) in nodes {
+            let name = plan.label();
             lines.push(format!(
                 "  {name}  mqtt {mqtt}  websocket {websocket}  admin http://{admin}  pid {pid}"
             ));
         }
+        let sites: Vec<&NodePlan> =
+            nodes.iter().map(|(plan, _)| *plan).filter(|plan| plan.site.is_some()).collect();
+        let nodes = nodes.get(..nodes.len() - sites.len() / 2).unwrap_or(nodes);
         if let (Some((first, _)), Some((last, _))) = (nodes.first(), nodes.last()) {
+            let logs = if sites.is_empty() { "n*" } else { "*/n*" };
             lines.extend([
                 format!("\nDashboard: http://{}/", first.admin),
-                format!("Logs:      {}/n*/{LOG_FILE}", shell_word(&self.dir)),
+                format!("Logs:      {}/{logs}/{LOG_FILE}", shell_word(&self.dir)),
             ]);
             let (mut login, mut token) = (String::new(), String::new());
             if let Some(Secrets { user, password_file, token_file }) = &self.secrets {
@@ -76,6 +81,13 @@ impl Welcome {
                 format!("  {program} pub -p {port} -t hello/world -q 1 -m 'it works'{login}"),
                 format!("  {program} status {admin}"),
             ]);
+            if let Some(other) = sites.last() {
+                lines.extend([
+                    "Only the active site takes clients. See which one that is, and hand over:".to_owned(),
+                    format!("  {program} site status --admin http://{}{token}", other.admin),
+                    format!("  {program} site switch {admin}"),
+                ]);
+            }
             if self.secrets.is_some() {
                 lines.extend([
                     "Try another topic, and see why it is refused:".to_owned(),

@@ -1,12 +1,14 @@
-//! `quorate flow replay`: brings archived messages back, into a table or into topics.
+//! `quorate flow replay`: brings archived messages, or the rest of a lost site, back, into a table or into topics.
 //!
 //! Owns: the flags, a replay's name, its pace and its counts. Does not: read objects or write rows; `quorate_flow` does.
 //! Invariants: the same flags name the same replay, which continues where it was; a damaged object is passed over only on request, and
 //! is then counted.
 
+mod rest;
 mod topics;
 
 use std::num::NonZeroU32;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::anyhow;
@@ -17,6 +19,7 @@ use quorate_flow::archive::{Header, Reader, Span};
 use quorate_flow::definition::{TableFlow, Work};
 use quorate_flow::message::Message;
 use quorate_flow::position::Position;
+use quorate_flow::server::Server;
 use quorate_flow::writer::{Session, Stop, Writer};
 use serde::Serialize;
 use tokio::time::{Instant, sleep_until};
@@ -41,7 +44,11 @@ writes no row twice; into topics or a remote it repeats at most one object. It d
 those of the span first, unless the flow has a `key`.")]
 pub struct ReplayArgs {
     /// Name of the flow
-    name: String,
+    #[arg(required_unless_present = "rest")]
+    name: Option<String>,
+    /// Take the messages from this file of `quorate site rejoin`, not from the archive. Without a flow, add --into topics
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["from", "to", "history", "label", "skip_damaged"])]
+    rest: Option<PathBuf>,
     #[command(flatten)]
     span: SpanArgs,
     /// Only messages whose topic matches; may be repeated
@@ -92,7 +99,6 @@ struct Counts {
 
 struct Replay<'a> {
     args: &'a ReplayArgs,
-    span: Span,
     counts: Counts,
     /// When the next portion may leave.
     due: Instant,
@@ -100,7 +106,12 @@ struct Replay<'a> {
 
 /// Runs the command.
 pub async fn run(args: ReplayArgs) -> Outcome {
-    let (span, archived) = (args.span.span()?, Archived::open(&args.admin.admin, &args.name).await?);
+    if let Some(file) = &args.rest {
+        let (counts, is_table) = rest::run(&args, file).await?;
+        return output::show(args.admin.output, &counts, counts.told(is_table));
+    }
+    let name = args.name.as_deref().unwrap_or_default();
+    let (span, archived) = (args.span.span()?, Archived::open(&args.admin.admin, name).await?);
     let (table, whither) = match &args.into {
         Target::Own if archived.flow.bridge().is_some() => {
             (None, format!("its remote {}", archived.status.target))
@@ -117,26 +128,31 @@ pub async fn run(args: ReplayArgs) -> Outcome {
     };
     let parts = args.span.parts(&archived).await?;
     if !args.dry_run {
-        agree(args.confirm, &printable(format!("replay the archive of flow {} into {whither}", args.name)))?;
+        agree(args.confirm, &printable(format!("replay the archive of flow {name} into {whither}")))?;
     }
-    let counts = Counts { dry_run: args.dry_run, ..Counts::default() };
-    let mut replay = Replay { args: &args, span, counts, due: Instant::now() };
+    let mut replay = Replay::new(&args);
     for part in parts {
         match (&table, &args.into) {
             (Some(table), _) if !args.dry_run => {
-                replay.fill_table(part, table, archived.status.partition).await?
+                replay.fill_table((part, span), table, archived.status.partition).await?
             }
-            (_, Target::Topics(prefix)) if !args.dry_run => replay.publish(part, Way::Prefix(prefix)).await?,
-            (None, Target::Own) if !args.dry_run => replay.publish(part, Way::Bridge(&args.name)).await?,
-            _ => replay.count(part).await?,
+            (_, Target::Topics(prefix)) if !args.dry_run => {
+                replay.publish((part, span), Way::Prefix(prefix)).await?
+            }
+            (None, Target::Own) if !args.dry_run => replay.publish((part, span), Way::Bridge(name)).await?,
+            _ => replay.count(part, span).await?,
         }
     }
     output::show(args.admin.output, &replay.counts, replay.counts.told(table.is_some()))
 }
 
-impl Replay<'_> {
-    async fn count(&mut self, part: Part) -> Outcome {
-        let mut reader = Reader::open(part.shelf, self.span, part.shared).await.map_err(failure)?;
+impl<'a> Replay<'a> {
+    fn new(args: &'a ReplayArgs) -> Self {
+        Replay { args, counts: Counts { dry_run: args.dry_run, ..Counts::default() }, due: Instant::now() }
+    }
+
+    async fn count(&mut self, part: Part, span: Span) -> Outcome {
+        let mut reader = Reader::open(part.shelf, span, part.shared).await.map_err(failure)?;
         while let Some((_, messages)) = self.next(&mut reader).await? {
             self.counts.messages += messages.len() as u64;
         }
@@ -144,37 +160,41 @@ impl Replay<'_> {
     }
 
     /// The replay has a row of its own in the table of positions, which each transaction advances.
-    async fn fill_table(&mut self, part: Part, table: &TableFlow, partition: u32) -> Outcome {
+    async fn fill_table(&mut self, (part, span): (Part, Span), table: &TableFlow, partition: u32) -> Outcome {
         let session = Session { history: part.history, partition, epoch: 0 };
         let mut writer = Writer::new(database::open(table)?, table, session, Position::START)
-            .for_replay(&self.name(&part));
+            .for_replay(&self.name(&part, span));
         writer.write(&mut Vec::new()).await.map_err(stopped)?;
         let stored = writer.stored().filter(|stored| *stored > Position::START);
         self.counts.continued |= stored.is_some();
-        let mut reader =
-            Reader::open(part.shelf, self.span, stored.max(part.shared)).await.map_err(failure)?;
-        while let Some((_, mut messages)) = self.next(&mut reader).await? {
-            while !messages.is_empty() {
-                let written = writer.write(&mut self.portion(&mut messages).await).await.map_err(stopped)?;
-                if writer.has_stopped() {
-                    return Err(stopped(Stop::TooManyDead));
-                }
-                self.counts.messages += (written.settled - written.repeated) as u64;
-                self.counts.rows += written.rows as u64;
-                self.counts.dead_letters += written.dead as u64;
-                self.counts.left_out += written.left_out as u64;
+        let mut reader = Reader::open(part.shelf, span, stored.max(part.shared)).await.map_err(failure)?;
+        while let Some((_, messages)) = self.next(&mut reader).await? {
+            self.write(&mut writer, messages).await?;
+        }
+        Ok(())
+    }
+
+    async fn write(&mut self, writer: &mut Writer<Server>, mut messages: Vec<Message>) -> Outcome {
+        while !messages.is_empty() {
+            let written = writer.write(&mut self.portion(&mut messages).await).await.map_err(stopped)?;
+            if writer.has_stopped() {
+                return Err(stopped(Stop::TooManyDead));
             }
+            self.counts.messages += (written.settled - written.repeated) as u64;
+            self.counts.rows += written.rows as u64;
+            self.counts.dead_letters += written.dead as u64;
+            self.counts.left_out += written.left_out as u64;
         }
         Ok(())
     }
 
     /// The replay has a bookmark in the archive, which it moves when the broker has acknowledged an object.
-    async fn publish(&mut self, part: Part, way: Way<'_>) -> Outcome {
-        let (name, mut broker) = (self.name(&part), Broker::connect(&self.args.broker).await?);
+    async fn publish(&mut self, (part, span): (Part, Span), way: Way<'_>) -> Outcome {
+        let (name, mut broker) = (self.name(&part, span), Broker::connect(&self.args.broker).await?);
         let bookmark = part.shelf.bookmark(&name).await.map_err(failure)?;
         part.shelf.set_bookmark(&name, bookmark).await.map_err(failure)?;
         self.counts.continued |= bookmark > 0;
-        let mut reader = Reader::open(part.shelf.clone(), self.span, part.shared).await.map_err(failure)?;
+        let mut reader = Reader::open(part.shelf.clone(), span, part.shared).await.map_err(failure)?;
         reader.skip_to(bookmark);
         while let Some((header, mut messages)) = self.next(&mut reader).await? {
             // A bridge also archives what is handed back to it: dead letters, and replays.
@@ -229,7 +249,7 @@ impl Replay<'_> {
     }
 
     /// It is stored, so the same flags must give the same name in every version.
-    fn name(&self, part: &Part) -> String {
+    fn name(&self, part: &Part, span: Span) -> String {
         let ReplayArgs { name, filters, into, label, .. } = self.args;
         let mut filters: Vec<&str> = filters.iter().map(TopicFilter::as_str).collect();
         filters.sort_unstable();
@@ -238,7 +258,7 @@ impl Replay<'_> {
             Target::Table(name) => ("table", Some(name.as_str())),
             Target::Topics(prefix) => ("topics", Some(prefix.as_str())),
         };
-        let [from, to] = [self.span.from, self.span.to].map(|bound| bound.map(|bound| bound.to_string()));
+        let [from, to] = [span.from, span.to].map(|bound| bound.map(|bound| bound.to_string()));
         let flags = serde_json::json!([name, part.history.to_string(), from, to, filters, into, label]);
         format!("replay+{:016x}", xxhash_rust::xxh3::xxh3_64(flags.to_string().as_bytes()))
     }

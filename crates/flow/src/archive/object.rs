@@ -18,7 +18,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use sha2::{Digest, Sha256};
 
 use super::limits::OBJECT_BYTES_MAX;
-use super::line;
+use crate::line;
 use crate::message::Message;
 use crate::position::Position;
 

@@ -9,7 +9,7 @@ use quorate_codec::{ConnAck, Connect, ProtocolVersion, Text};
 use super::limits::KEEP_ALIVE_S;
 use crate::definition::Flow;
 use crate::position::{History, Position};
-use crate::writer::Session;
+use crate::writer::{Cut, Session};
 
 const FLOW: &str = "quorate-flow";
 const SESSION: &str = "quorate-session";
@@ -24,6 +24,8 @@ pub struct Assignment {
     pub acknowledged: Position,
     /// The cluster's first history, which no restore changes.
     pub founded: History,
+    /// The earlier histories that lead to the present one by site switches alone, the parent first.
+    pub switched: Vec<Cut>,
     /// What an earlier worker has noted.
     pub note: Option<String>,
     /// The cluster's Receive Maximum.
@@ -77,10 +79,20 @@ pub fn assignment(name: &str, connack: &ConnAck) -> Result<Assignment, String> {
         session,
         acknowledged,
         founded: oldest.and_then(|history| history.parse().ok()).unwrap_or(session.history),
+        switched: switched(property(SESSION)?),
         note: property(NOTE).ok().map(str::to_owned),
         receive_max: connack.properties.receive_max.map_or(u16::MAX, u16::from),
         packet_bytes_max: connack.properties.packet_bytes_max.unwrap_or(u32::MAX),
     })
+}
+
+fn switched(text: &str) -> Vec<Cut> {
+    let count = text.split(' ').find_map(|pair| pair.strip_prefix("switched=")?.parse().ok());
+    let cuts = text.split(' ').filter_map(|pair| {
+        let (history, index) = pair.strip_prefix("parent=")?.split_once(':')?;
+        Some(Cut { history: history.parse().ok()?, index: index.parse().ok()? })
+    });
+    cuts.take(count.unwrap_or(0)).collect()
 }
 
 /// Reads `KEY=VALUE` pairs. A later broker may add keys.

@@ -158,7 +158,8 @@ impl Turn<'_> {
     /// Writes batch after batch. Returns when another process should try.
     async fn write(&self, server: Server, table: &TableFlow) {
         let Assignment { session, acknowledged, .. } = self.assignment;
-        let mut writer = Writer::new(server, table, *session, *acknowledged);
+        let mut writer =
+            Writer::new(server, table, *session, *acknowledged).after_switches(&self.assignment.switched);
         let (mut batch, mut has_written, mut trouble_since) = (Vec::new(), false, None);
         loop {
             self.inbox.borrow_mut().fill(&mut batch);

@@ -37,6 +37,9 @@ pub(super) fn session_property(lineage: &Lineage, session: DurableSession) -> (T
     if let Some(position) = lineage.acknowledged {
         let _ = write!(value, " acknowledged={position}");
     }
+    if lineage.switched > 0 {
+        let _ = write!(value, " switched={}", lineage.switched);
+    }
     for (history, cut) in &lineage.ancestors {
         let _ = write!(value, " parent={history}:{cut}");
     }

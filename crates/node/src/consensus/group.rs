@@ -11,9 +11,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::{Bytes, BytesMut};
 use quorate_state::command::LeaderCommand;
+use quorate_state::field::Field;
+use quorate_state::site::{Mode, Step};
 use quorate_state::{BackupId, BatchBuilder, Effect, GroupId, LogIndex, NodeId, Timestamp};
 use raft::eraftpb::{ConfChangeV2, ConfState, Entry, EntryType, HardState, Message, MessageType};
-use raft::{Config, RawNode, ReadOnlyOption, SnapshotStatus, StateRole};
+use raft::{Config, GetEntriesContext, RawNode, ReadOnlyOption, SnapshotStatus, StateRole, Storage};
 
 use crate::action::{Action, LogRecord};
 use crate::consensus::catch_up::CatchUp;
@@ -274,20 +276,30 @@ impl Group {
         self.leading.as_mut().map(|leading| (leading, machine))
     }
 
-    /// Data of an entry, for a message body.
-    pub fn body(&self, index: LogIndex) -> Option<Bytes> {
-        self.raw.store().body(index)
+    /// Data of the entry at a position, for a message body.
+    pub fn body(&self, position: LogIndex) -> Option<Bytes> {
+        let location = self.machine.locate(position)?;
+        let data = self.raw.store().body(location.index)?;
+        let Some((offset, bytes)) = location.window else { return Some(data) };
+        let window = offset as usize..offset as usize + bytes as usize;
+        (window.end <= data.len()).then(|| data.slice(window))
+    }
+
+    /// Up to `count` entries of the log, and about `bytes_max`; none if the first is gone.
+    pub fn entries(&self, first: LogIndex, count: u64, bytes_max: u64) -> Vec<Entry> {
+        let context = GetEntriesContext::empty(false);
+        self.raw.store().entries(first.0, first.0 + count, bytes_max, context).unwrap_or_default()
     }
 
     /// Whether [`Group::body`] has an entry without reading the disk.
-    pub fn has_in_memory(&self, index: LogIndex) -> bool {
-        self.raw.store().has_in_memory(index)
+    pub fn has_in_memory(&self, position: LogIndex) -> bool {
+        self.machine.locate(position).is_some_and(|location| self.raw.store().has_in_memory(location.index))
     }
 
     /// The data of the entries that are in the log and not applied.
     pub fn unapplied(&self) -> impl Iterator<Item = Bytes> {
         let indexes = self.applied.index + 1..=self.raw.raft.raft_log.last_index();
-        indexes.filter_map(|index| self.body(LogIndex(index)))
+        indexes.filter_map(|index| self.raw.store().body(LogIndex(index)))
     }
 
     /// Durable checkpoint.
@@ -596,6 +608,13 @@ impl Group {
         let stamp = self.stamp(now);
         self.machine.next_deadline().is_some_and(|deadline| deadline <= stamp)
             && self.raw.raft.raft_log.last_index() == self.applied.index
+            && !self.has_foreign_time()
+    }
+
+    /// Whether only the other site's stamps move this group's time: nothing expires while no site is active.
+    fn has_foreign_time(&self) -> bool {
+        let progress = self.machine.partition().and_then(|partition| partition.progress());
+        progress.is_some_and(|progress| progress.mode != Mode::Writing)
     }
 
     /// Proposes what waits in the intake and what the leader itself adds, as one entry, if there is room.
@@ -630,17 +649,30 @@ impl Group {
             builder.leader(command.clone());
         }
         let entry = Entry { data: builder.finish(), ..Entry::default() };
-        let mut message = Message::default();
-        message.set_msg_type(MessageType::MsgPropose);
-        message.from = self.me.0;
-        message.set_entries(vec![entry].into());
-        if self.raw.step(message).is_err() {
+        if self.raw.step(proposal(self.me, vec![entry])).is_err() {
             // Dropped: too much is uncommitted, or leadership is going. Senders go back to what was applied.
             leading.intake = Intake::default();
             self.refused_at = Some(now);
             return Err(leader_commands);
         }
         Ok(())
+    }
+
+    /// Proposes entries that concern sites, each with its data; false if there is no room for them now.
+    pub fn propose_steps(&mut self, steps: impl IntoIterator<Item = (Step, Bytes)>, now: Duration) -> bool {
+        if !self.may_propose(now) {
+            return false;
+        }
+        let entries = steps.into_iter().map(|(step, data)| Entry {
+            data,
+            context: step.to_bytes(),
+            ..Entry::default()
+        });
+        let is_taken = self.raw.step(proposal(self.me, entries.collect())).is_ok();
+        if !is_taken {
+            self.refused_at = Some(now);
+        }
+        is_taken
     }
 
     /// Proposes a membership change; false when one is underway or Raft refuses.
@@ -715,7 +747,9 @@ impl Group {
         self.time.reached(self.machine.now(), now);
         self.update_leading(now, wall);
         self.finish_rounds(turn);
-        if let Some((origin, at_once)) = self.time.origin_to_write(now, wall) {
+        if self.has_foreign_time() {
+            self.time.stand_at(self.machine.now(), now);
+        } else if let Some((origin, at_once)) = self.time.origin_to_write(now, wall) {
             turn.records.push(LogRecord::ClockOrigin { group: self.id, origin });
             turn.sync |= at_once;
         }
@@ -823,16 +857,17 @@ impl Group {
         for entry in committed {
             assert!(entry.index == self.applied.index + 1, "an entry applied out of order");
             let index = LogIndex(entry.index);
-            if let Some(error) = unreadable(&entry) {
-                // Skipped here and applied elsewhere, it would make replicas differ for ever.
-                let reason = format!("entry {index} of group {} cannot be read: {error}", self.id);
-                turn.stop = Some(reason);
-                break;
-            }
             self.log_bytes += entry.data.len() as u64;
             match entry.get_entry_type() {
-                EntryType::EntryNormal if entry.data.is_empty() => self.machine.skip(index),
-                EntryType::EntryNormal => self.machine.apply(index, &entry.data, &mut effects),
+                EntryType::EntryNormal => {
+                    if let Err(error) = self.machine.apply(index, (&entry.context, &entry.data), &mut effects)
+                    {
+                        // Skipped here and applied elsewhere, it would make replicas differ for ever.
+                        turn.stop =
+                            Some(format!("entry {index} of group {} cannot be read: {error}", self.id));
+                        break;
+                    }
+                }
                 EntryType::EntryConfChange | EntryType::EntryConfChangeV2 => {
                     self.machine.skip(index);
                     self.apply_membership(entry.context, turn);
@@ -971,6 +1006,14 @@ impl Group {
     }
 }
 
+fn proposal(me: NodeId, entries: Vec<Entry>) -> Message {
+    let mut message = Message::default();
+    message.set_msg_type(MessageType::MsgPropose);
+    message.from = me.0;
+    message.set_entries(entries.into());
+    message
+}
+
 /// The last stamp in what a leader appends of its own term: it runs now, so time has gone on since.
 fn stamped_by_sender(message: &Message) -> Option<Timestamp> {
     let appends = message.get_msg_type() == MessageType::MsgAppend;
@@ -978,15 +1021,10 @@ fn stamped_by_sender(message: &Message) -> Option<Timestamp> {
     let own = entries.find(|entry| {
         entry.term == message.term
             && entry.get_entry_type() == EntryType::EntryNormal
+            && entry.context.is_empty()
             && !entry.data.is_empty()
     })?;
     Some(quorate_state::BatchView::new(&own.data).ok()?.stamp())
-}
-
-/// Why this program cannot read an entry's commands.
-fn unreadable(entry: &Entry) -> Option<quorate_state::DecodeError> {
-    let commands = entry.get_entry_type() == EntryType::EntryNormal && !entry.data.is_empty();
-    if commands { quorate_state::BatchView::new(&entry.data).err() } else { None }
 }
 
 /// The cluster's level, as far as control is asked; 0 of a partition.

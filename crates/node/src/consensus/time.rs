@@ -81,6 +81,11 @@ impl GroupTime {
         }
     }
 
+    /// Time stands still at the last stamp of another site.
+    pub fn stand_at(&mut self, time: Timestamp, now: Duration) {
+        self.mark = Mark { time, at: now };
+    }
+
     /// A leader that runs has stamped an entry, or a replica that ran says it.
     pub fn heard(&mut self, time: Timestamp, now: Duration) {
         self.reached(time, now);

@@ -85,6 +85,11 @@ enum End {
 impl Node {
     pub(super) fn client_request(&mut self, conn: ConnId, request: ClientRequest, now: Duration) {
         match request {
+            // Unanswered, so the client sends it again when it has reconnected.
+            ClientRequest::Publish { .. }
+            | ClientRequest::PublishOnce { .. }
+            | ClientRequest::PublishIdentified { .. }
+                if self.is_pausing() => {}
             ClientRequest::Connect(request) => self.connect(conn, *request),
             ClientRequest::Publish { number, targets } => {
                 for (group, command) in targets {

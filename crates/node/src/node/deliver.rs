@@ -34,6 +34,9 @@ const RESUMED_AT_ONCE: usize = 64;
 impl Node {
     /// As leader: a message is in flight to the owner of its session.
     pub(super) fn deliver(&mut self, group: GroupId, deliver: Deliver) {
+        if self.is_pausing() {
+            return;
+        }
         let key = (group, deliver.session);
         if self.pace.is_postponed(key) || !self.may_read(group, &deliver) {
             return self.pace.postpone(key, deliver.seq);

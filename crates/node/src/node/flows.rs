@@ -94,6 +94,7 @@ impl Node {
         Some(Lineage {
             history: control.history(),
             ancestors: control.ancestors(partition).collect(),
+            switched: control.switched_ancestors(),
             acknowledged: None,
             note: Text::default(),
         })

@@ -71,12 +71,19 @@ impl Node {
 
     /// The leader of control says that this incarnation was alive after the request had left.
     pub(super) fn lease_granted(&mut self, incarnation: Incarnation, number: RequestNumber) {
-        if incarnation != self.incarnation || self.renewing {
+        if incarnation != self.incarnation || self.renewing || !self.is_at_active_site() {
             return;
         }
         let Some(until) = self.lease.granted(number) else { return };
         self.actions.extend(until.map(Action::LeaseUntil));
         self.tell_granted();
+    }
+
+    /// As [`Node::lease_granted`], at a site that must not serve clients now.
+    pub(super) fn member_lease_granted(&mut self, incarnation: Incarnation, number: u64) {
+        if incarnation == self.incarnation && !self.renewing {
+            self.lease.admitted(RequestNumber(number));
+        }
     }
 
     /// Tells how far requests are granted, when that has changed. Who is the only voter of control needs no word of anybody: no other

@@ -19,6 +19,8 @@ use crate::limits::{LEASE, LEASE_ASK_AGAIN, LEASE_RENEW, LEASE_REQUESTS_MAX, LEA
 #[derive(Debug, Default)]
 pub struct Lease {
     until: Duration,
+    /// Until then control counts the node as alive. It is later than `until` where the site does not serve.
+    member_until: Duration,
     requests: LeaseRequests,
     /// Somebody waits for the grant of this request.
     wanted: RequestNumber,
@@ -69,14 +71,31 @@ impl Lease {
 
     /// A request was granted. Gives the new end of the lease when it moved; `None` when the answer is to nothing that is underway.
     pub fn granted(&mut self, request: RequestNumber) -> Option<Option<Duration>> {
-        let (_, sent_at) = self.unanswered.iter().find(|(number, _)| *number == request).copied()?;
-        self.unanswered.retain(|(number, _)| *number > request);
+        let until = self.admitted(request)?;
         self.requests.granted = self.requests.granted.max(request);
-        let until = sent_at + LEASE;
         Some((until > self.until).then(|| {
             self.until = until;
             until
         }))
+    }
+
+    /// A request was answered: the node is a member until then. `None` when the answer is to nothing that is underway.
+    pub fn admitted(&mut self, request: RequestNumber) -> Option<Duration> {
+        let (_, sent_at) = self.unanswered.iter().find(|(number, _)| *number == request).copied()?;
+        self.unanswered.retain(|(number, _)| *number > request);
+        self.member_until = self.member_until.max(sent_at + LEASE);
+        Some(sent_at + LEASE)
+    }
+
+    /// Whether control counts the node as alive, whether or not it may serve clients.
+    pub fn is_member(&self, now: Duration) -> bool {
+        now < self.member_until
+    }
+
+    /// The site no longer serves. Returns whether this node did.
+    pub fn stop_serving(&mut self) -> bool {
+        self.wanted = self.requests.granted;
+        !std::mem::take(&mut self.until).is_zero()
     }
 
     /// How far the requests are.
@@ -86,17 +105,17 @@ impl Lease {
 
     /// Gives the lease up at once. Numbers go on: nothing that is granted now counts.
     pub fn end(&mut self) {
-        self.until = Duration::ZERO;
+        (self.until, self.member_until) = (Duration::ZERO, Duration::ZERO);
         self.unanswered.clear();
         self.sent_at = None;
     }
 
     /// How long the lease still holds; `None` when it does not.
     pub fn left(&self, now: Duration) -> Option<Duration> {
-        self.until.checked_sub(now).filter(|left| !left.is_zero())
+        self.member_until.checked_sub(now).filter(|left| !left.is_zero())
     }
 
-    /// Whether the lease holds, by this node's clock.
+    /// Whether the node may serve clients, by this node's clock.
     pub fn holds(&self, now: Duration) -> bool {
         now < self.until
     }

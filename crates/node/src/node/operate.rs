@@ -10,18 +10,19 @@ use quorate_codec::{QoS, ReasonCode, Text, TopicName};
 use quorate_state::command::{AdvertisedListener, BackupStep, Command, Duty, Removal};
 use quorate_state::control::{
     BACKUP_LEVEL, DEFINITIONS_LEVEL, LIMITS_LEVEL, LISTENERS_LEVEL, MEMBERSHIP_LEVEL, NodeStatus,
-    PURGE_OFFLINE_LEVEL,
+    PASSIVE_SITE, PURGE_OFFLINE_LEVEL,
 };
 use quorate_state::definitions::Proposal;
 use quorate_state::hash::{partition_of_client, partition_of_topic};
 use quorate_state::resource::ResourceEvent;
 use quorate_state::{
-    BackupId, CONTROL, ConnId, GroupId, Incarnation, LEVEL, Message, NodeId, Reply, SessionId, SessionLimits,
+    BackupId, CONTROL, ConnId, GroupId, Incarnation, LEVEL, LogIndex, Message, NodeId, Reply, SessionId,
+    SessionLimits,
 };
 
-use super::Node;
 use super::clients::Op;
 use super::leadership::preferred_leaders;
+use super::{Node, Piece, Wish};
 use crate::action::Action;
 
 /// Something that an operator asks of the cluster.
@@ -82,6 +83,17 @@ pub enum Operation {
     },
     /// The retained message of a topic is to be deleted. Nobody is sent anything.
     DeleteRetained(TopicName),
+    /// Changes the role of the site.
+    Site(Wish),
+    /// Gives a group a piece of a fill. Answered when the group has applied it.
+    Fill(Piece),
+    /// Reads entries of a fenced site. Answered by `Action::RestRead`, unless the question is lost.
+    ReadRest {
+        /// The partition.
+        group: GroupId,
+        /// The position before the first.
+        after: LogIndex,
+    },
 }
 
 /// Number of an operation, chosen by the shell.
@@ -119,7 +131,13 @@ impl Node {
             let why = format!("the cluster uses level {level}, and {what} level {needed}: finalize it first");
             return self.actions.push_back(Action::Operated { number, outcome: Err(why) });
         }
+        if let Some(why) = self.site_refusal(&operation) {
+            return self.actions.push_back(Action::Operated { number, outcome: Err(why) });
+        }
         let (group, command) = match operation {
+            Operation::Site(wish) => return self.take_wish(number, wish),
+            Operation::Fill(piece) => return self.put_piece(number, piece),
+            Operation::ReadRest { group, after } => return self.read_rest(number, group, after),
             Operation::Define(proposal) => return self.define(number, proposal),
             Operation::SettleFlow(client_id) => return self.settle_flow(number, client_id),
             Operation::TakeEvent(event, messages) => return self.take_event(number, event, messages),
@@ -143,6 +161,20 @@ impl Node {
             }
         };
         self.push(group, &command, Op::Operation(number));
+    }
+
+    /// Why an operation cannot be carried out because the cluster is one of two sites.
+    fn site_refusal(&self, operation: &Operation) -> Option<String> {
+        match operation {
+            Operation::SetDuty { .. }
+            | Operation::Remove { .. }
+            | Operation::Site(_)
+            | Operation::Fill(_)
+            | Operation::ReadRest { .. } => None,
+            _ if !self.is_at_active_site() => Some(PASSIVE_SITE.to_owned()),
+            Operation::Finalize { level } => self.standby_refusal(*level),
+            _ => None,
+        }
     }
 
     pub(super) fn operated(&mut self, number: OperationNumber, reply: Option<Reply>) {
@@ -210,6 +242,11 @@ impl Node {
             self.hand_over_all();
         }
         self.tell_listeners();
+        self.tell_site();
+        self.tell_elsewhere();
+    }
+
+    pub(super) fn tell_elsewhere(&mut self) {
         let elsewhere = self.elsewhere();
         if self.elsewhere_told != elsewhere {
             self.elsewhere_told.clone_from(&elsewhere);
@@ -233,8 +270,11 @@ impl Node {
         self.push(CONTROL, &Command::NodeListeners { node: self.id, listeners }, Op::Quiet);
     }
 
-    /// Listeners of the other nodes in service.
+    /// Listeners of the other nodes in service, or of the active site.
     fn elsewhere(&self) -> Vec<AdvertisedListener> {
+        if self.standing().is_some_and(|standing| !standing.role.serves()) {
+            return self.listeners_of_active_site();
+        }
         let Some(control) = self.control() else { return Vec::new() };
         let serves = |node: NodeId| !matches!(control.duty(node).0, Duty::Drain { .. });
         let others = control.nodes().filter(|(record, status)| {

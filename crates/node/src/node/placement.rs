@@ -24,6 +24,7 @@ use crate::consensus::membership::{self, Situation};
 use crate::lease_requests::RequestNumber;
 use crate::limits::TOLD_NODES_MAX;
 use crate::peer::PeerMessage;
+use crate::site::Word;
 
 /// How often leaders look at placement and balance.
 const PLACE_EVERY: Duration = Duration::from_millis(500);
@@ -231,7 +232,7 @@ impl Node {
         self.changes.gone.retain(|group, _| gone.contains(group));
         for group in gone {
             let since = *self.changes.gone.entry(group).or_insert(known);
-            if self.barrier < since || !self.lease.holds(self.now) {
+            if self.barrier < since || !self.lease.is_member(self.now) {
                 continue;
             }
             self.changes.gone.remove(&group);
@@ -338,6 +339,7 @@ impl Node {
             self.retained_round_done(group, round);
             return;
         }
+        self.grant_site_leases(round, now);
         let Some(mut table) = self.lease_table.take() else { return };
         // Who is being declared lost may ask again before that is applied: it must not have a lease when it is.
         let granted = table.round_done(round, now, |node, incarnation| {
@@ -345,7 +347,11 @@ impl Node {
         });
         self.lease_table = Some(table);
         for Request { node, incarnation, number } in granted {
-            self.send(node, PeerMessage::LeaseGrant { incarnation, number });
+            let grant = match self.may_serve(incarnation, now) {
+                true => PeerMessage::LeaseGrant { incarnation, number },
+                false => PeerMessage::Site(Word::Member { incarnation, number: number.0 }),
+            };
+            self.send(node, grant);
         }
         self.move_barrier();
     }
@@ -376,7 +382,7 @@ impl Node {
         self.lease_table = Some(table);
         if let Some(index) = moved {
             for node in live {
-                self.send(node, PeerMessage::Barrier(index));
+                self.send_mirrored(CONTROL, node, PeerMessage::Barrier(index));
             }
         }
     }
@@ -393,12 +399,13 @@ impl Node {
         self.previous_gone(|previous| previous.node == node && previous.incarnation <= incarnation);
     }
 
-    fn give_up_incarnation(&mut self) {
+    pub(super) fn give_up_incarnation(&mut self) {
         self.lease.end();
         self.renewing = true;
         self.actions.push_back(Action::LeaseUntil(Duration::ZERO));
         self.close_all(ReasonCode::SERVER_UNAVAILABLE);
-        self.actions.push_back(Action::NewIncarnation);
+        let above = self.standing().map(|standing| standing.floor).unwrap_or_default();
+        self.actions.push_back(Action::NewIncarnation { above });
     }
 
     /// Control was restored from a snapshot: takeovers may have waited for nodes that it knows to be dead.
@@ -446,7 +453,7 @@ impl Node {
     fn move_replicas(&mut self, id: GroupId) {
         let Some(control) = self.control() else { return };
         // Without a lease it may not know of the placement that the others go by.
-        if control.knows_membership() && !self.lease.holds(self.now) {
+        if control.knows_membership() && !self.lease.is_member(self.now) {
             return;
         }
         let Some(group) = self.groups.get(&id) else { return };

@@ -148,7 +148,7 @@ impl Node {
 
     /// Whether the node may take traffic, clause by clause.
     pub fn readiness(&self, now: Duration) -> Vec<Clause> {
-        let leased = self.lease.holds(now);
+        let leased = self.lease.is_member(now);
         let leaderless: Vec<String> = self
             .groups
             .values()
@@ -163,7 +163,7 @@ impl Node {
             .collect();
         let has_left = self.control().is_some_and(|control| control.has_left(self.id));
         let voteless: Vec<String> = self.voteless_groups().iter().map(ToString::to_string).collect();
-        vec![
+        let mut clauses = vec![
             clause("lease", leased, "held", || {
                 if self.renewing {
                     "this incarnation was declared dead; a new one is starting".to_owned()
@@ -195,7 +195,9 @@ impl Node {
             clause("votes", voteless.is_empty(), "a voter in every group placed here", || {
                 format!("groups placed here in which this node does not vote yet: {}", voteless.join(", "))
             }),
-        ]
+        ];
+        clauses.extend(self.site_clause(now));
+        clauses
     }
 
     fn group_status(&self, group: &crate::consensus::group::Group, with_hash: bool) -> GroupStatus {

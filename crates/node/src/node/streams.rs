@@ -85,12 +85,37 @@ impl Node {
         }
     }
 
+    /// As [`Node::reachable_leader`], for this node's own stream. Only the active site's nodes give partitions commands.
+    fn stream_leader(&self, group: GroupId) -> Option<NodeId> {
+        self.reachable_leader(group).filter(|_| group == CONTROL || self.is_at_active_site())
+    }
+
+    /// As leader of a group that this site writes: sends what it has for other groups.
+    pub(super) fn resume_outboxes(&mut self, id: GroupId) {
+        let group = self.groups.get(&id).filter(|group| group.is_leading() && self.writes(id));
+        for to in group.map(|group| group.machine().outbox_destinations()).unwrap_or_default() {
+            self.outboxes.entry((id, to)).or_default();
+        }
+    }
+
+    /// A group has begun or ended a reign, or a fill.
+    pub(super) fn turned(&mut self, id: GroupId) {
+        if self.writes(id) {
+            return self.resume_outboxes(id);
+        }
+        self.outboxes.retain(|(from, _), _| *from != id);
+        self.forget_site_work(id);
+        if let Some(leading) = self.groups.get_mut(&id).and_then(Group::leading) {
+            leading.intake.retain(|stream| is_own(id, stream));
+        }
+    }
+
     pub(super) fn send_streams(&mut self, now: Duration) {
         let stream_id = self.stream_id();
         let targets: Vec<(GroupId, NodeId)> = self
             .streams
             .keys()
-            .filter_map(|group| self.reachable_leader(*group).map(|leader| (*group, leader)))
+            .filter_map(|group| self.stream_leader(*group).map(|leader| (*group, leader)))
             .collect();
         for (group, leader) in targets {
             while let Some(piece) =
@@ -161,7 +186,7 @@ impl Node {
     pub(super) fn streams_waiting(&self, now: Duration) -> bool {
         let own = self.streams.iter().any(|(group, stream)| {
             stream.holds_commands()
-                && self.reachable_leader(*group).is_some_and(|leader| stream.has_unsent(leader, now))
+                && self.stream_leader(*group).is_some_and(|leader| stream.has_unsent(leader, now))
         });
         own || self.outboxes.iter().any(|((from, to), outbox)| {
             let last = self.groups.get(from).map_or(StreamSeq(0), |group| group.machine().outbox_last(*to));
@@ -184,7 +209,8 @@ impl Node {
     /// As leader: a piece of a stream arrives.
     pub(super) fn stream_append(&mut self, from: NodeId, id: GroupId, stream: StreamId, piece: Piece) {
         let leader = self.groups.get(&id).and_then(Group::leader).filter(|leader| *leader != self.id);
-        let taken = self.groups.get_mut(&id).and_then(Group::leading_and_machine);
+        let is_open = is_own(id, stream) || self.writes(id);
+        let taken = self.groups.get_mut(&id).filter(|_| is_open).and_then(Group::leading_and_machine);
         let reject = match taken {
             None => Some((StreamSeq(0), leader)),
             Some((leading, machine)) => {
@@ -219,7 +245,12 @@ impl Node {
             })
             .collect();
         for (via, message) in told {
-            self.send(via, message);
+            match message {
+                PeerMessage::StreamApplied { stream: StreamId::Node(..), .. } if id != CONTROL => {
+                    self.send_mirrored(id, via, message);
+                }
+                _ => self.send(via, message),
+            }
         }
     }
 
@@ -312,9 +343,14 @@ impl Node {
                     LeaderCommand::NodeLost { node, incarnation } => {
                         self.lost_unproposed.push((node, incarnation));
                     }
-                    LeaderCommand::Tick => {}
+                    LeaderCommand::Tick | LeaderCommand::Takeover(_) => {}
                 }
             }
         }
     }
+}
+
+/// Whether a stream into a group concerns this site alone, so that a standby takes it too.
+fn is_own(group: GroupId, stream: StreamId) -> bool {
+    group == CONTROL && matches!(stream, StreamId::Node(..))
 }

@@ -1,5 +1,5 @@
 // @ts-check
-// View "Cluster": what is wrong, the nodes, the partition map, events.
+// View "Cluster": what is wrong, the sites, the nodes, the partition map, events.
 //
 // Owns: the order, which is by urgency. Does not: change anything; a node's page does.
 
@@ -8,6 +8,7 @@ import { place, partitionMap, troubled } from '../cluster-map.js';
 import { findingList } from '../dialog.js';
 import { announce, badge, h, oncePerPicture, panel, problem, table, update } from '../dom.js';
 import { clusterState, events, every, figures, figuresOf, newEvents } from '../history.js';
+import { sitePanel, watchSite } from '../sites.js';
 import { bytes, clock, count, list, plural } from '../text.js';
 
 /** @typedef {import('../api.js').ClusterState} ClusterState */
@@ -33,7 +34,7 @@ export function open(root, rest, signal) {
     if (signal.aborted) return undefined;
     const state = clusterState.value;
     if (!state) return update(root, clusterState.error ? problem(clusterState.error) : h('p', { class: 'busy' }, 'Loading …'));
-    update(root, clusterState.error && problem(clusterState.error), warnings(state), summary(state, level), nodes(state),
+    update(root, clusterState.error && problem(clusterState.error), warnings(state), summary(state, level), sitePanel(site), nodes(state),
       h('div', { class: 'beside', 'data-key': 'beside' }, panel('Partition map', filterBox(onlyTroubled, (only) => {
         onlyTroubled = only;
         draw();
@@ -46,6 +47,7 @@ export function open(root, rest, signal) {
     }
     return undefined;
   });
+  const site = watchSite(signal, draw);
   clusterState.follow(signal, draw);
   figures.follow(signal, draw);
   newEvents.follow(signal, () => {

@@ -7,7 +7,7 @@
 import { loader } from '../access/listing.js';
 import { api } from '../api.js';
 import { confirmAction, findingList } from '../dialog.js';
-import { badge, button, facts, gauge, h, notice, panel } from '../dom.js';
+import { badge, button, facts, gauge, h, notice, panel, withCode } from '../dom.js';
 import { POLL_MS, every } from '../history.js';
 import { UNKNOWN, bytes, count, millis, plural, rate, sentence } from '../text.js';
 
@@ -32,8 +32,6 @@ columns = { line = "topic:2", value = "json:/value", at = "received" }`;
 
 const code = (/** @type {string} */ text) => h('code', {}, text);
 const codes = (/** @type {string[]} */ texts) => texts.flatMap((text, index) => [index > 0 && ', ', code(text)]);
-/** The node puts commands and names between backticks. */
-const withCode = (/** @type {string} */ text) => text.split('`').map((part, index) => (index % 2 === 1 ? code(part) : part));
 
 export const title = () => 'Flows';
 

@@ -23,7 +23,7 @@ use quorate_state::command::BackupStep;
 use quorate_state::control::BACKUP_LEVEL;
 use quorate_state::{BackupId, GroupId, NodeId};
 use quorate_storage::snapshot::{Chunk, Content};
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedMutexGuard, mpsc};
 
 use crate::admin::error::ApiError;
 use crate::admin::http::ConnectionDeadline;
@@ -54,6 +54,34 @@ pub async fn backup(
     State(admin): State<AdminState>,
     Extension(deadline): Extension<ConnectionDeadline>,
 ) -> Result<Response, ApiError> {
+    let (writing, head, pieces) = begin(&admin, Some(deadline)).await?;
+    tracing::info!(backup = head.backup, "backup: all groups are cut");
+    admin.diagnostics.events.note(&NodeEvent::Backup("A backup of the cluster started.".to_owned()));
+    tokio::spawn(writing.run(head));
+    let stream = futures_util::stream::unfold(pieces, |mut pieces: mpsc::Receiver<Bytes>| async {
+        let piece = pieces.recv().await?;
+        Some((Ok::<_, io::Error>(piece), pieces))
+    });
+    let kind = HeaderValue::from_static("application/octet-stream");
+    Ok(([(header::CONTENT_TYPE, kind)], Body::from_stream(stream)).into_response())
+}
+
+/// The chunks of a cut through all groups, without the frames of a file. It does not count as a backup.
+pub async fn cut_for_standby(admin: &AdminState) -> Result<mpsc::Receiver<Bytes>, ApiError> {
+    let (mut writing, _, chunks) = begin(admin, None).await?;
+    tokio::spawn(async move {
+        if let Err(error) = writing.write_parts().await {
+            tracing::info!(error, "the cut for the standby was not sent whole");
+        }
+    });
+    Ok(chunks)
+}
+
+/// Cuts all groups. `deadline` is that of the request that wants a file.
+async fn begin(
+    admin: &AdminState,
+    deadline: Option<ConnectionDeadline>,
+) -> Result<(Writing, BackupHead, mpsc::Receiver<Bytes>), ApiError> {
     let Ok(alone) = admin.backups.alone.clone().try_lock_owned() else {
         return Err(ApiError::conflict(
             "backup_underway",
@@ -68,6 +96,16 @@ pub async fn backup(
         let hint = "upgrade all nodes, then: quorate cluster finalize";
         return Err(ApiError::conflict("level_too_low", message, hint));
     }
+    if look(&admin.inbox, |node, now| node.site_status(false, now).standing)
+        .await?
+        .is_some_and(|site| !site.role.serves())
+    {
+        return Err(ApiError::conflict(
+            "site_refused",
+            "this site is not active",
+            "take the backup at the active site",
+        ));
+    }
     // Each step would be waited for.
     if status.lease_left.is_none() {
         let message = "this node has no quorum, or no link to it, and a backup needs a majority";
@@ -75,11 +113,9 @@ pub async fn backup(
              permanently, see docs/operations/lost-majority.md";
         return Err(ApiError::unavailable("no_quorum", message, hint));
     }
-    let keepers = keepers(&admin, &status).await?;
-    let backup = cut(&admin, &keepers).await?;
+    let keepers = keepers(admin, &status).await?;
+    let backup = cut(admin, &keepers).await?;
     let taken_at_unix_ms = unix_ms();
-    tracing::info!(backup = %format!("{:016x}", backup.0), "backup: all groups are cut");
-    admin.diagnostics.events.note(&NodeEvent::Backup("A backup of the cluster started.".to_owned()));
     let head = BackupHead {
         backup: format!("{:016x}", backup.0),
         cluster: admin.cluster_name.to_string(),
@@ -92,18 +128,8 @@ pub async fn backup(
     let claim = admin.backup_views.claim(backup);
     let (sender, pieces) = mpsc::channel(PIECES_AHEAD);
     let output = Output { sender, deadline, bytes: 0, bodies: 0, records: 0 };
-    let writing =
-        Writing { admin: admin.clone(), backup, keepers, claim, connections: BTreeMap::new(), output };
-    tokio::spawn(async move {
-        writing.run(head).await;
-        drop(alone);
-    });
-    let stream = futures_util::stream::unfold(pieces, |mut pieces: mpsc::Receiver<Bytes>| async {
-        let piece = pieces.recv().await?;
-        Some((Ok::<_, io::Error>(piece), pieces))
-    });
-    let kind = HeaderValue::from_static("application/octet-stream");
-    Ok(([(header::CONTENT_TYPE, kind)], Body::from_stream(stream)).into_response())
+    let (admin, connections) = (admin.clone(), BTreeMap::new());
+    Ok((Writing { admin, backup, keepers, claim, connections, output, _alone: alone }, head, pieces))
 }
 
 /// Who keeps each group's part: this node where it has a replica, otherwise a voter with a link to this node.
@@ -202,6 +228,7 @@ struct Writing {
     /// To the nodes that keep what this one does not have.
     connections: BTreeMap<NodeId, PeerConnection>,
     output: Output,
+    _alone: OwnedMutexGuard<()>,
 }
 
 impl Writing {
@@ -241,6 +268,10 @@ impl Writing {
     async fn write(&mut self, head: BackupHead) -> Result<(), String> {
         self.output.put(preamble()).await?;
         self.output.put(Frame::Head(head).encode()).await?;
+        self.write_parts().await
+    }
+
+    async fn write_parts(&mut self) -> Result<(), String> {
         let own = self.admin.node;
         for (group, keeper) in self.keepers.clone() {
             let written = if keeper == own {
@@ -285,7 +316,8 @@ impl Writing {
 /// Where the stream goes, and what went.
 struct Output {
     sender: mpsc::Sender<Bytes>,
-    deadline: ConnectionDeadline,
+    /// Set if the stream is a file for an HTTP request.
+    deadline: Option<ConnectionDeadline>,
     bytes: u64,
     bodies: u64,
     records: u64,
@@ -293,7 +325,7 @@ struct Output {
 
 impl Output {
     async fn put(&mut self, piece: Bytes) -> Result<(), String> {
-        self.deadline.extend(BACKUP_PIECE_MAX);
+        self.deadline.iter().for_each(|deadline| deadline.extend(BACKUP_PIECE_MAX));
         self.bytes += u64::try_from(piece.len()).unwrap_or(u64::MAX);
         let sent = tokio::time::timeout(BACKUP_STALL_MAX, self.sender.send(piece)).await;
         sent.map_err(|_| format!("the receiver read nothing for {} s", BACKUP_STALL_MAX.as_secs()))?
@@ -311,7 +343,7 @@ impl Output {
                 true
             }
         };
-        self.put(Frame::Chunk(chunk).encode()).await?;
+        self.put(if self.deadline.is_some() { Frame::Chunk(chunk).encode() } else { chunk }).await?;
         Ok(last)
     }
 }

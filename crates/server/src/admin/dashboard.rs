@@ -50,7 +50,7 @@ macro_rules! file {
 /// The page itself; everything else it names.
 const PAGE: File = File { path: "/", kind: HTML, body: include_bytes!("../../dashboard/index.html") };
 
-const FILES: [File; 33] = [
+const FILES: [File; 34] = [
     file!("style.css", CSS),
     file!("icon.svg", SVG),
     file!("app.js", SCRIPT),
@@ -60,6 +60,7 @@ const FILES: [File; 33] = [
     file!("dialog.js", SCRIPT),
     file!("dom.js", SCRIPT),
     file!("history.js", SCRIPT),
+    file!("sites.js", SCRIPT),
     file!("text.js", SCRIPT),
     file!("access/api.js", SCRIPT),
     file!("access/bans.js", SCRIPT),

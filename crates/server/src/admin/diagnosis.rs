@@ -143,7 +143,10 @@ pub fn of_node(situation: &Situation<'_>) -> Vec<Diagnosis> {
     for clause in
         situation.clauses.iter().filter(|clause| !clause.ok && !explained.contains(clause.name.as_str()))
     {
-        let hint = "see docs/operations/failure-behaviour.md; GET /readyz names every condition";
+        let hint = match clause.name.as_str() {
+            "site" => "`quorate site status` shows both sites, and what to do",
+            _ => "see docs/operations/failure-behaviour.md; GET /readyz names every condition",
+        };
         found.push(diagnosis(&clause.name, sentence(&clause.reason), hint));
     }
     for (name, reason) in &situation.closed_listeners {

@@ -38,6 +38,7 @@ pub async fn metrics(State(state): State<AdminState>) -> Response {
         session_figures(&mut text, &status);
     }
     flows::metrics::render(&state, &mut text).await;
+    crate::admin::site::render(&state, &mut text).await;
     let process = state.process.clone();
     let read = tokio::task::spawn_blocking(move || {
         let mut text = Text::default();

@@ -15,8 +15,8 @@ use crate::admin::guard::{self, Guard};
 use crate::admin::state::AdminState;
 use crate::admin::{
     backup, cluster, dashboard, definitions, duty, events, figures, flows, health, limits, listeners,
-    membership, metrics_text, operate, policy, publisher, queues, retained, sessions, shares, subscriptions,
-    tokens, topic_route, trace, usage, users, why,
+    membership, metrics_text, operate, policy, publisher, queues, retained, sessions, shares, site,
+    subscriptions, tokens, topic_route, trace, usage, users, why,
 };
 use crate::limits::ADMIN_BODY_BYTES_MAX;
 
@@ -84,6 +84,12 @@ routes! {
     delete "/v1/nodes/{name}/remove" => membership::keep,
     post "/v1/nodes/{name}/transfer" => duty::transfer,
     delete "/v1/nodes/{name}/transfer" => duty::lead_again,
+    get "/v1/site" => site::state,
+    post "/v1/site/switch" => site::switch,
+    post "/v1/site/promote" => site::promote,
+    post "/v1/site/rest" => site::rest::rest,
+    post "/v1/site/rejoin" => site::rejoin,
+    post "/v1/site/leave" => site::leave,
     get "/v1/shares" => shares::shares,
     get "/v1/sessions" => sessions::list,
     delete "/v1/sessions" => sessions::purge_page,

@@ -17,6 +17,7 @@ use crate::inbox::operations::{OperationError, Operations};
 use crate::inbox::question::{NoAnswer, Question, ask_bounded};
 use crate::inquiry::context::InquiryContext;
 use crate::net::peer::Links;
+use crate::net::site::links::SiteLinks;
 use crate::process::clock::Clock;
 use crate::process::logging::LogLevel;
 use crate::status::diagnostics::Diagnostics;
@@ -40,6 +41,10 @@ pub struct AdminState {
     pub inbox: Arc<Inbox<Question>>,
     /// Links to peers; `None` on a single node.
     pub links: Option<Arc<Links>>,
+    /// Links to the other site and the arbiter.
+    pub site_links: Arc<SiteLinks>,
+    /// `site.name`.
+    pub site_name: Option<Arc<str>>,
     /// Counters.
     pub metrics: Arc<Metrics>,
     /// Settings for new client connections.

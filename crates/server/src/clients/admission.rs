@@ -12,6 +12,9 @@ pub enum Shut {
     /// Its cluster is not the one that its clients mean.
     #[error("the node is in a different cluster from the nodes in its configuration")]
     WrongCluster,
+    /// Its site is not the active one.
+    #[error("the node's site is not active")]
+    Passive,
     /// It has started and was not ready yet.
     #[error("the node has not been ready since it started")]
     Starting,

@@ -93,7 +93,7 @@ pub async fn serve(
                 .principal
                 .map_or(Principal::Node, |source| principal(source, arrival.origin.certificate.as_ref())),
         );
-    let client = client.in_history(shared.history);
+    let client = client.in_history(shared.history());
     // The HTTP listener lets no caller set `quorate-once`.
     let client = if matches!(transport, Transport::Pipe(_)) { client.taking_once() } else { client };
     shared.metrics.connections_accepted.add(1);
@@ -296,7 +296,8 @@ impl ConnectionTask {
     fn heed(&mut self, departure: Departure) {
         let conn = self.client.owner().conn;
         self.departs = departure.moment(conn);
-        let server = departure.is_on().then(|| self.shared.drain.server_reference(&self.figures.name, conn));
+        let must_go = departure.is_on() || self.shared.drain.is_passive();
+        let server = must_go.then(|| self.shared.drain.server_reference(&self.figures.name, conn));
         self.client.refer_to(server.flatten());
     }
 

@@ -38,8 +38,6 @@ use crate::worker::router::Router;
 pub struct ClientContext {
     /// Who may do what.
     pub access: Arc<Access>,
-    /// The history of this cluster.
-    pub history: History,
     /// Monotonic time.
     pub clock: Clock,
     /// Inbox of the worker.
@@ -78,7 +76,7 @@ impl ClientContext {
         let routing = self.router.routing.read();
         let system = self.router.system.read();
         let LeaseState { until: lease_until, requests: lease_requests, incarnation } = lease;
-        let draining = self.drain.departure.borrow().is_on();
+        let draining = self.drain.departure.borrow().is_on() || self.drain.is_passive();
         let (intake, pressure) = (self.resources.headroom.intake(), self.resources.memory.pressure());
         let context = Context {
             routing: &routing,
@@ -95,6 +93,11 @@ impl ClientContext {
             wall: crate::access::wall_time(),
         };
         handle(&context, self.clock.now())
+    }
+
+    /// The history that the cluster holds.
+    pub fn history(&self) -> History {
+        History(self.router.history.load(Ordering::Relaxed))
     }
 
     /// A new connection: its identity and mailbox.

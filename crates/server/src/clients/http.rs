@@ -164,7 +164,7 @@ impl Caller {
             body::read(body, order.payload_bytes_max, connection.packet_deadline, &self.shared.large_packets)
                 .await?;
         self.session.confirm(&order.credentials).await?;
-        if order.has_left(self.shared.history) {
+        if order.has_left(self.shared.history()) {
             return Ok(Taken::Looped);
         }
         self.session.publish(Publish { payload, ..order.publish }).await

@@ -267,7 +267,7 @@ impl Listener {
         let opens = match shut {
             None => true,
             // Its clients are told where else to go.
-            Some(Shut::Leaving) => self.settings.refer,
+            Some(Shut::Leaving | Shut::Passive) => self.settings.refer,
             Some(Shut::WrongCluster | Shut::Starting | Shut::Fenced | Shut::Memory) => false,
         };
         let bind = &self.settings.bind;

@@ -59,7 +59,10 @@ pub enum CheckpointJob {
         term: u64,
     },
     /// Begin a new incarnation.
-    NewIncarnation,
+    NewIncarnation {
+        /// It is to be above this one too.
+        above: Incarnation,
+    },
     /// Forget a group.
     RemoveGroup(GroupId),
     /// End.
@@ -135,7 +138,7 @@ impl CheckpointWriter {
                     self.reserve.wait_for(0)?;
                     self.install(group, index, term);
                 }
-                CheckpointJob::NewIncarnation => self.new_incarnation()?,
+                CheckpointJob::NewIncarnation { above } => self.new_incarnation(above)?,
                 CheckpointJob::RemoveGroup(group) => {
                     self.reserve.wait_for(0)?;
                     self.remove(group);
@@ -174,7 +177,9 @@ impl CheckpointWriter {
         self.inbox.report(Event::SnapshotInstalled { group, index, records });
     }
 
-    fn new_incarnation(&mut self) -> Result<(), Stopping> {
+    fn new_incarnation(&mut self, above: Incarnation) -> Result<(), Stopping> {
+        let is_for_site = above != Incarnation(0);
+        self.identity.incarnation = self.identity.incarnation.max(above.0);
         let incarnation = loop {
             match self.identity.next_incarnation(self.disk.as_ref()) {
                 Ok(incarnation) => break Incarnation(incarnation),
@@ -187,10 +192,14 @@ impl CheckpointWriter {
             Some(sender) => sender.links.restart(tell),
             None => tell(),
         }
-        tracing::warn!(
-            incarnation = incarnation.0,
-            "this node was declared down and is starting a new incarnation"
-        );
+        if is_for_site {
+            tracing::info!(incarnation = incarnation.0, "this node is starting a new incarnation");
+        } else {
+            tracing::warn!(
+                incarnation = incarnation.0,
+                "this node was declared down and is starting a new incarnation"
+            );
+        }
         self.inbox.report(Event::Incarnation(incarnation));
         Ok(())
     }
@@ -282,8 +291,8 @@ mod tests {
         let giving = thread::spawn(move || {
             for job in [
                 checkpoint,
-                CheckpointJob::NewIncarnation,
-                CheckpointJob::NewIncarnation,
+                CheckpointJob::NewIncarnation { above: Incarnation(0) },
+                CheckpointJob::NewIncarnation { above: Incarnation(0) },
                 CheckpointJob::Stop,
             ] {
                 sender.send(job).unwrap();

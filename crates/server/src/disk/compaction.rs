@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use quorate_state::{GroupId, LogIndex};
 use quorate_storage::carry::CarryError;
-use quorate_storage::{Bodies, DropOutcome, LogStatus, SegmentRange, SlowGroups};
+use quorate_storage::{Bodies, Disk, DropOutcome, LogStatus, SegmentRange, SlowGroups};
 
 use crate::disk::backup::views::BackupViews;
 use crate::disk::disk_full::DiskReserve;
@@ -36,6 +36,8 @@ const SWEEP_EVERY: Duration = Duration::from_secs(30);
 pub struct Compaction {
     /// Log size above which segments go.
     pub log_bytes_target: u64,
+    /// Bytes of log that may stay for a standby, given the room on the disk; `None` in a cluster that is no site.
+    pub site_keep: Option<SiteKeep>,
     /// The log writer.
     pub log: SyncSender<LogJob>,
     /// What is asked of it.
@@ -50,6 +52,16 @@ pub struct Compaction {
     pub backup_views: Arc<BackupViews>,
     /// Counters.
     pub metrics: Arc<Metrics>,
+}
+
+/// How much log may stay because a standby lacks it.
+pub struct SiteKeep {
+    /// `site.keep`.
+    pub bytes_max: u64,
+    /// Free bytes that the disk must have.
+    pub free_bytes_min: u64,
+    /// The disk.
+    pub disk: Arc<dyn Disk>,
 }
 
 /// Someone that is needed has ended: the node is stopping.
@@ -85,6 +97,9 @@ impl Compaction {
             *waiting_since = None;
             return Ok(false);
         };
+        if self.is_kept_for_standby(&range, status.segment_bytes)? {
+            return Ok(false);
+        }
         let wanted: Vec<(GroupId, LogIndex)> =
             range.groups.iter().map(|(group, _, high)| (GroupId(*group), LogIndex(*high))).collect();
         let asked = wanted.clone();
@@ -100,6 +115,27 @@ impl Compaction {
         let floors: BTreeMap<u32, u64> =
             wanted.iter().zip(&floors).map(|((group, _), floor)| (group.0, floor.0)).collect();
         self.drop_segment(&range, floors, slow)
+    }
+
+    /// Whether the standby lacks entries of a segment, and there is room to wait for it.
+    fn is_kept_for_standby(&self, range: &SegmentRange, log_bytes: u64) -> Result<bool, Ended> {
+        let has_room = self.site_keep.as_ref().is_some_and(|keep| {
+            keep.disk.usage().is_ok_and(|usage| {
+                log_bytes <= keep.bytes_max.min(usage.total_bytes / 4)
+                    && usage.available_bytes >= keep.free_bytes_min
+            })
+        });
+        if !has_room {
+            return Ok(false);
+        }
+        let groups = range.groups.iter().map(|(group, ..)| GroupId(*group)).collect();
+        let confirmed =
+            ask(&self.inbox, |answer| Question::Confirmed { groups, answer }).map_err(|_| Ended)?;
+        Ok(range
+            .groups
+            .iter()
+            .zip(confirmed)
+            .any(|((.., high), confirmed)| confirmed.is_some_and(|index| index.0 < *high)))
     }
 
     fn drop_segment(

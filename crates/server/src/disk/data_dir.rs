@@ -393,9 +393,8 @@ impl DataFolder {
         for group in checkpoints.groups()? {
             checkpoints.remove(group)?;
         }
-        let nodes = founding.first_records();
         let partition = founding.settings().partition_config();
-        for group in Node::bootstrap_groups(&founding.cluster_config(), &partition, &nodes, me) {
+        for group in Node::first_groups(&founding.first_control(), &partition, me) {
             let (number, first) = (group.group.0, group.checkpoint);
             let mark =
                 AppliedMark { index: first.index, term: first.term, conf_state: group.conf_state.to_vec() };

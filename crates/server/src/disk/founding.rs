@@ -9,7 +9,7 @@ use quorate_codec::Text;
 use quorate_config::Config;
 use quorate_state::command::NodeRecord;
 use quorate_state::config::{Overflow, PartitionConfig};
-use quorate_state::control::ClusterConfig;
+use quorate_state::control::{ClusterConfig, Control};
 use quorate_state::{GroupId, Incarnation, NodeId, SessionLimits};
 use quorate_storage::Disk;
 use quorate_storage::small_file::{self, copy_name};
@@ -55,6 +55,9 @@ pub struct Settings {
     /// empty are what they were.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     restored: Option<String>,
+    /// The cluster began as one of two sites, and so served only once it knew that it was no standby. Left out like `restored`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    site: bool,
 }
 
 /// One of the first nodes.
@@ -158,6 +161,7 @@ impl Settings {
             overflow: overflow_name(limits.overflow).to_owned(),
             bootstrap: bootstrap.collect(),
             restored: None,
+            site: config.site.is_some(),
         }
     }
 
@@ -165,7 +169,7 @@ impl Settings {
     /// that the state depends on stays.
     pub fn restored_as(&self, backup: &str, config: &Config) -> Settings {
         let Settings { cluster, bootstrap, .. } = Settings::of(config);
-        Settings { cluster, bootstrap, restored: Some(backup.to_owned()), ..self.clone() }
+        Settings { cluster, bootstrap, restored: Some(backup.to_owned()), site: false, ..self.clone() }
     }
 
     /// The backup that the cluster began from.
@@ -175,7 +179,7 @@ impl Settings {
 
     /// Whether a node of this configuration would begin a cluster with these settings, from a backup or not.
     pub fn are_of(&self, config: &Config) -> bool {
-        *self == Settings { restored: self.restored.clone(), ..Settings::of(config) }
+        *self == Settings { restored: self.restored.clone(), site: self.site, ..Settings::of(config) }
     }
 
     /// Whether these are the settings behind a fingerprint but for the backup, which they have and the others do not.
@@ -329,6 +333,12 @@ impl Founding {
     /// The first nodes as all of them know them alike, before each says more of itself.
     pub fn first_records(&self) -> Vec<NodeRecord> {
         self.founders().map(|(member, peer)| first_record(&member, peer)).collect()
+    }
+
+    /// The state of control that the cluster began with.
+    pub fn first_control(&self) -> Control {
+        let control = Control::bootstrap(self.cluster_config(), &self.first_records());
+        if self.settings.site { control.as_new_site() } else { control }
     }
 
     /// Reads the file; `None` on a disk that has not started in a cluster.

@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use parking_lot::Mutex;
 use quorate_node::action::EventRefusal;
 use quorate_node::event::Event;
-use quorate_node::node::{Operation, OperationNumber};
-use quorate_state::Message;
+use quorate_node::node::{Operation, OperationNumber, RestEntries};
 use quorate_state::resource::{EventOutcome, ResourceEvent};
+use quorate_state::{GroupId, LogIndex, Message};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -44,6 +44,8 @@ pub struct Operations {
     state: Mutex<(OperationNumber, Waiting)>,
     /// Events take no place from operators. The connections of the admin listener bound them.
     events: Mutex<BTreeMap<OperationNumber, oneshot::Sender<Taken>>>,
+    /// Nor do reads of a rest.
+    rests: Mutex<BTreeMap<OperationNumber, oneshot::Sender<Option<RestEntries>>>>,
 }
 
 impl Operations {
@@ -124,11 +126,7 @@ impl Operations {
         let mut receivers = Vec::with_capacity(events.len());
         for (event, messages) in events {
             let (sender, receiver) = oneshot::channel();
-            let number = {
-                let (last, _) = &mut *self.state.lock();
-                *last += 1;
-                *last
-            };
+            let number = self.next_number();
             self.events.lock().insert(number, sender);
             receivers.push(receiver);
             inbox.report(Event::Operate { number, operation: Operation::TakeEvent(event, messages) });
@@ -138,6 +136,34 @@ impl Operations {
             each.push(timeout_at(until, receiver).await.ok().and_then(Result::ok));
         }
         each
+    }
+
+    /// The next entries of a fenced site's partition; `None` if its log has lost them.
+    pub async fn read_rest(
+        &self,
+        inbox: &Inbox<Question>,
+        group: GroupId,
+        after: LogIndex,
+    ) -> Result<Option<RestEntries>, OperationError> {
+        let (number, (sender, receiver)) = (self.next_number(), oneshot::channel());
+        self.rests.lock().retain(|_, sender| !sender.is_closed());
+        self.rests.lock().insert(number, sender);
+        inbox.report(Event::Operate { number, operation: Operation::ReadRest { group, after } });
+        timeout(OPERATION_TIMEOUT, receiver).await.ok().and_then(Result::ok).ok_or(OperationError::Undecided)
+    }
+
+    /// A partition's leader has read them.
+    pub fn rest_read(&self, number: OperationNumber, rest: Option<RestEntries>) {
+        if let Some(waiting) = self.rests.lock().remove(&number) {
+            // The asker may have gone.
+            let _told = waiting.send(rest);
+        }
+    }
+
+    fn next_number(&self) -> OperationNumber {
+        let (last, _) = &mut *self.state.lock();
+        *last += 1;
+        *last
     }
 
     /// A partition has decided on an event.

@@ -66,6 +66,13 @@ pub enum Question {
         /// Where the answer goes, in the same order.
         answer: SyncSender<Vec<LogIndex>>,
     },
+    /// Up to where the other site has the log of each of these groups; `None` where it needs none of it.
+    Confirmed {
+        /// Groups.
+        groups: Vec<GroupId>,
+        /// Where the answer goes, in the same order.
+        answer: SyncSender<Vec<Option<LogIndex>>>,
+    },
     /// Whether a snapshot of this group is being installed, after all that was reported before the question.
     Installing {
         /// Group.

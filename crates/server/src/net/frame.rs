@@ -53,10 +53,14 @@ pub enum FrameKind {
     Settings,
     /// Where the sender listens for other nodes, as `host:port`.
     Address,
+    /// Who the sender is; the first frame in both directions of a connection that leaves the site.
+    SiteGreeting,
+    /// A message on such a connection.
+    SiteMessage,
 }
 
 /// Kinds of the shell; all below the first are messages of the node.
-const KINDS: [(FrameKind, u8); 17] = [
+const KINDS: [(FrameKind, u8); 19] = [
     (FrameKind::KeepAlive, FIRST_SHELL_KIND),
     (FrameKind::Hello, 129),
     (FrameKind::SnapshotBegin, 130),
@@ -74,6 +78,8 @@ const KINDS: [(FrameKind, u8); 17] = [
     (FrameKind::StateRequest, 142),
     (FrameKind::Settings, 143),
     (FrameKind::Address, 144),
+    (FrameKind::SiteGreeting, 145),
+    (FrameKind::SiteMessage, 146),
 ];
 
 const FIRST_SHELL_KIND: u8 = 128;

@@ -8,12 +8,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate_config::PeerSettings;
-use rustls::client::danger::ServerCertVerifier;
-use rustls::client::{Resumption, WebPkiServerVerifier};
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{Resumption, WebPkiServerVerifier, verify_server_cert_signed_by_trust_anchor};
+use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, ServerConfig, SignatureScheme};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
@@ -27,6 +28,26 @@ pub struct PeerTls {
     expires_at_s: u64,
     chain: Vec<CertificateDer<'static>>,
     roots: Arc<RootCertStore>,
+}
+
+/// The files of mutual TLS.
+#[derive(Clone, Debug)]
+pub struct TlsFiles {
+    /// Certificates that the other side is checked against.
+    pub authorities: Vec<PathBuf>,
+    /// The own certificate chain.
+    pub cert: PathBuf,
+    /// Its private key.
+    pub key: PathBuf,
+}
+
+type Certificates = Vec<CertificateDer<'static>>;
+
+/// Accepts a server with any name from a trusted authority.
+#[derive(Debug)]
+struct AnyName {
+    roots: Arc<RootCertStore>,
+    algorithms: WebPkiSupportedAlgorithms,
 }
 
 /// Why TLS could not be set up, or a peer was refused.
@@ -53,17 +74,90 @@ pub enum TlsError {
     Name(String),
 }
 
+impl TlsFiles {
+    /// The files of `[peer]`, and perhaps one more authority.
+    pub fn of(peer: &PeerSettings, authority: Option<&Path>) -> TlsFiles {
+        let authorities = [peer.ca_file.as_path()].into_iter().chain(authority).map(Path::to_owned).collect();
+        TlsFiles { authorities, cert: peer.cert_file.clone(), key: peer.key_file.clone() }
+    }
+
+    fn read(&self) -> Result<(Certificates, Certificates, PrivateKeyDer<'static>), TlsError> {
+        let mut authorities = Vec::new();
+        for file in &self.authorities {
+            authorities.extend(certificates("certificate authorities", file)?);
+        }
+        let chain = certificates("a certificate chain", &self.cert)?;
+        let key = PrivateKeyDer::from_pem_file(&self.key).map_err(|source| TlsError::File {
+            what: "a private key",
+            file: self.key.clone(),
+            source,
+        })?;
+        Ok((authorities, chain, key))
+    }
+}
+
+impl ServerCertVerifier for AnyName {
+    fn verify_server_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        _name: &ServerName<'_>,
+        _ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        let own = ParsedCertificate::try_from(own)?;
+        verify_server_cert_signed_by_trust_anchor(
+            &own,
+            &self.roots,
+            intermediates,
+            now,
+            self.algorithms.all,
+        )?;
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        rustls::crypto::verify_tls12_signature(message, certificate, signed, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        rustls::crypto::verify_tls13_signature(message, certificate, signed, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
+
 impl PeerTls {
     /// Loads certificate authority, certificate chain and key.
     pub fn load(settings: &PeerSettings) -> Result<PeerTls, TlsError> {
-        let authorities = certificates("certificate authorities", &settings.ca_file)?;
-        let chain = certificates("a certificate chain", &settings.cert_file)?;
-        let key = PrivateKeyDer::from_pem_file(&settings.key_file).map_err(|source| TlsError::File {
-            what: "a private key",
-            file: settings.key_file.clone(),
-            source,
-        })?;
+        let (authorities, chain, key) = TlsFiles::of(settings, None).read()?;
         PeerTls::new(authorities, chain, key)
+    }
+
+    /// For connections that leave the site. They are dialled by address, so the name is checked only by [`check_name`].
+    pub fn for_sites(files: &TlsFiles) -> Result<PeerTls, TlsError> {
+        let (authorities, chain, key) = files.read()?;
+        let mut tls = PeerTls::new(authorities, chain, key)?;
+        let mut client = ClientConfig::clone(tls.client.config());
+        let algorithms = client.crypto_provider().signature_verification_algorithms;
+        client
+            .dangerous()
+            .set_certificate_verifier(Arc::new(AnyName { roots: tls.roots.clone(), algorithms }));
+        client.enable_sni = false;
+        tls.client = Arc::new(client).into();
+        Ok(tls)
     }
 
     /// Sets up both sides from parsed certificates.

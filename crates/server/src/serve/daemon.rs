@@ -33,6 +33,7 @@ use crate::disk::snapshots::{Install, SnapshotReceiver, SnapshotSource};
 use crate::inbox::heartbeat::Heartbeat;
 use crate::inquiry;
 use crate::limits::{CLIENT_CLOSE_TIMEOUT, DEPARTURE_LOOK_EVERY, EXPORT_STOP_TIMEOUT, STOP_TIMEOUT};
+use crate::net::site::SiteNode;
 use crate::peers::receiver::PeerContext;
 use crate::peers::repair::ServedLog;
 use crate::process::clock::Clock;
@@ -40,6 +41,7 @@ use crate::process::logging::LogLevel;
 use crate::serve::boot::{Booted, boot};
 use crate::serve::error::StartError;
 use crate::serve::flow_workers::FlowWorkers;
+use crate::serve::site::{self, SiteLink};
 use crate::serve::sockets::{Addresses, advertised};
 use crate::serve::threads::{Storage, Threads};
 use crate::serve::wiring::Wiring;
@@ -119,6 +121,7 @@ impl Daemon {
         runtime: &Handle,
         stop: watch::Receiver<bool>,
     ) -> Result<Daemon, StartError> {
+        let site_end = site::end(config)?;
         let (booted, recovered, sockets) = boot(config, runtime, stop)?;
         let Recovered { log, checkpoints, groups, lost: _ } = recovered;
         let (node, wiring) = new_node(config, &booted, groups, log.reader())?;
@@ -145,6 +148,11 @@ impl Daemon {
             watches.push(
                 runtime.spawn(first_definitions::apply(state.clone(), config.cluster.definitions.clone())),
             );
+        }
+        if let (Some(settings), Some(end), Some(listener)) = (config.site.clone(), site_end, sockets.site) {
+            let site = booted.founding.cluster_config().site_id();
+            let own = SiteNode { site, id: booted.record.id, name: booted.record.name.clone() };
+            watches.push(runtime.spawn(SiteLink { admin: state.clone(), settings, end, own }.run(listener)));
         }
         booted.guard.attach(state.access.clone());
         let routes = routes::router(state, booted.guard.clone());
@@ -285,6 +293,7 @@ fn new_node(
         listeners: advertised(&config.listeners, &booted.addresses),
         seed: u64::from_le_bytes(random()?),
         memory: booted.budget.of_node(),
+        site: config.site.as_ref().map(site::node_config),
     };
     let heartbeat = Arc::new(Heartbeat::new(clock));
     let log = StoredLog { reader, beat: heartbeat.clone() };

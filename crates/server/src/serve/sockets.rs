@@ -19,6 +19,7 @@ pub(super) struct Sockets {
     pub clients: Vec<Listener>,
     pub admin: TcpListener,
     pub peer: Option<TcpListener>,
+    pub site: Option<TcpListener>,
 }
 
 /// Where a node listens, with the ports that the system chose.
@@ -70,7 +71,11 @@ pub(super) async fn bind(config: &Config) -> Result<Sockets, StartError> {
         Some(peer) => Some(TcpListener::bind(peer.bind).await.map_err(failed(peer.bind))?),
         None => None,
     };
-    Ok(Sockets { clients, admin, peer })
+    let site = match &config.site {
+        Some(site) => Some(TcpListener::bind(site.bind).await.map_err(failed(site.bind))?),
+        None => None,
+    };
+    Ok(Sockets { clients, admin, peer, site })
 }
 
 /// Where clients reach this node.

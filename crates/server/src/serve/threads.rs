@@ -12,10 +12,10 @@ use quorate_storage::Log;
 use tokio::runtime::Handle;
 
 use crate::disk::checkpoint_writer::{CheckpointJob, CheckpointWriter};
-use crate::disk::compaction::Compaction;
+use crate::disk::compaction::{Compaction, SiteKeep};
 use crate::disk::log_writer::{LogJob, LogWriter};
 use crate::disk::snapshots::{SnapshotSender, SnapshotSource, Staged, send_places};
-use crate::limits::{CHECKPOINT_JOBS_MAX, LOG_BATCHES_MAX};
+use crate::limits::{CHECKPOINT_JOBS_MAX, LOG_BATCHES_MAX, SITE_KEEP_FREE_BYTES};
 use crate::serve::boot::Booted;
 use crate::serve::error::StartError;
 use crate::serve::wiring::Wiring;
@@ -54,6 +54,11 @@ impl Threads {
         let checkpoints = checkpoint_writer(booted, wiring, &storage, log_sender.clone(), runtime);
         let compaction = Compaction {
             log_bytes_target: config.storage.log_bytes_target,
+            site_keep: config.site.as_ref().map(|site| SiteKeep {
+                bytes_max: site.keep_bytes,
+                free_bytes_min: config.storage.disk_soft_bytes + SITE_KEEP_FREE_BYTES,
+                disk: booted.folder.disk.clone(),
+            }),
             log: log_sender.clone(),
             shortenings,
             inbox: wiring.inbox.clone(),

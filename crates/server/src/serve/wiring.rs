@@ -3,12 +3,11 @@
 //! Invariants: only `serve` sees all parts.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU32;
+use std::sync::atomic::{AtomicU32, AtomicU64};
 
 use parking_lot::RwLock;
 use quorate_config::Config;
 use quorate_node::routing::Routing;
-use quorate_state::control::History;
 use quorate_state::{NodeId, SessionLimits};
 use tokio::sync::{Semaphore, watch};
 
@@ -30,6 +29,7 @@ use crate::inbox::question::Question;
 use crate::inquiry::context::InquiryContext;
 use crate::limits::{SERVER_TESTS_MAX, WALKS_AT_ONCE_MAX};
 use crate::net::peer::Links;
+use crate::net::site::links::SiteLinks;
 use crate::peers::inquiries::Inquiries;
 use crate::peers::receiver::PeerContext;
 use crate::process::clock::Clock;
@@ -59,6 +59,7 @@ pub struct Wiring {
     pub clock: Clock,
     pub inbox: Arc<Inbox<Question>>,
     pub links: Option<Arc<Links>>,
+    pub site_links: Arc<SiteLinks>,
     pub metrics: Arc<Metrics>,
     pub heartbeat: Arc<Heartbeat>,
     pub router: Arc<Router>,
@@ -95,6 +96,7 @@ impl Wiring {
             clock,
             inbox: booted.network.inbox.clone(),
             links: booted.network.links.clone(),
+            site_links: Arc::default(),
             metrics: booted.metrics.clone(),
             heartbeat,
             router: Arc::new(router(booted, clock)),
@@ -114,6 +116,7 @@ impl Wiring {
 
     pub fn worker(&self) -> WorkerContext {
         WorkerContext {
+            site_links: self.site_links.clone(),
             access: self.access.clone(),
             clock: self.clock,
             inbox: self.inbox.clone(),
@@ -145,11 +148,8 @@ impl Wiring {
     }
 
     pub fn clients(&self, booted: &Booted, telemetry: Option<Arc<Telemetry>>) -> ClientContext {
-        // As `Control::history` has it.
-        let history = booted.founding.cluster_id().first_chunk().map_or(0, |half| u64::from_be_bytes(*half));
         ClientContext {
             access: self.access.clone(),
-            history: History(history),
             clock: self.clock,
             inbox: self.inbox.clone(),
             metrics: self.metrics.clone(),
@@ -204,6 +204,8 @@ impl Wiring {
     ) -> AdminState {
         let settings = booted.founding.settings();
         AdminState {
+            site_links: self.site_links.clone(),
+            site_name: config.site.as_ref().map(|site| site.name.as_str().into()),
             access: self.access.clone(),
             node: self.node,
             clock: self.clock,
@@ -281,5 +283,6 @@ fn router(booted: &Booted, clock: Clock) -> Router {
         partitions,
         mailboxes: Mailboxes::new(booted.budget.mailbox_bytes(), booted.budget.mailboxes_bytes()),
         level: AtomicU32::new(0),
+        history: AtomicU64::new(booted.founding.cluster_config().site_id().0),
     }
 }

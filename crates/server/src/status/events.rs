@@ -90,6 +90,8 @@ pub enum NodeEvent {
     Trace(String),
     /// What a backup came to.
     Backup(String),
+    /// Something was done about the second site.
+    Site(String),
     /// The node's state was damaged, and it has joined anew: what was given up, and where the damaged state is.
     Rejoined(String),
 }
@@ -147,6 +149,7 @@ impl NodeEvent {
             NodeEvent::LogLevelChanged(_) => "log_level_changed",
             NodeEvent::Trace(_) => "trace",
             NodeEvent::Backup(_) => "backup",
+            NodeEvent::Site(_) => "site",
             NodeEvent::Rejoined(_) => "joined_anew",
         }
     }
@@ -235,7 +238,10 @@ impl NodeEvent {
             NodeEvent::ConfigurationApplied(keys) => format!("In force now: {}.", keys.join(", ")),
             NodeEvent::ConfigurationRefused(error) => format!("The configuration was refused: {error}."),
             NodeEvent::LogLevelChanged(filter) => format!("The log's filter is {filter}."),
-            NodeEvent::Trace(what) | NodeEvent::Backup(what) | NodeEvent::Rejoined(what) => what.clone(),
+            NodeEvent::Trace(what)
+            | NodeEvent::Backup(what)
+            | NodeEvent::Site(what)
+            | NodeEvent::Rejoined(what) => what.clone(),
         };
         if text.len() > NODE_EVENT_TEXT_BYTES_MAX {
             let end = (0..=NODE_EVENT_TEXT_BYTES_MAX).rev().find(|end| text.is_char_boundary(*end));

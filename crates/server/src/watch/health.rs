@@ -124,6 +124,8 @@ impl Health {
     pub fn shut(&self) -> Option<Shut> {
         if self.split.is_in_wrong_cluster() {
             Some(Shut::WrongCluster)
+        } else if self.drain.is_passive() {
+            Some(Shut::Passive)
         } else if !self.admission.has_started() {
             Some(Shut::Starting)
         } else if self.drain.departure.borrow().is_on() {

@@ -5,6 +5,7 @@
 //! goes within its span. Limits: `DEPARTURES_PER_S`, `DEPARTURE_MAX`. See: docs/operations/drain.md.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::RwLock;
@@ -95,6 +96,8 @@ pub struct Drain {
     pub departure: watch::Sender<Departure>,
     /// Listeners of the other nodes in service.
     pub elsewhere: RwLock<Vec<AdvertisedListener>>,
+    /// The site is not the active one, so `elsewhere` is at the other site.
+    pub is_passive: AtomicBool,
     clock: Clock,
     metrics: Arc<Metrics>,
 }
@@ -102,7 +105,18 @@ pub struct Drain {
 impl Drain {
     /// For a node in service.
     pub fn new(clock: Clock, metrics: Arc<Metrics>) -> Drain {
-        Drain { departure: watch::Sender::default(), elsewhere: RwLock::default(), clock, metrics }
+        Drain {
+            departure: watch::Sender::default(),
+            elsewhere: RwLock::default(),
+            is_passive: AtomicBool::new(false),
+            clock,
+            metrics,
+        }
+    }
+
+    /// Whether clients belong at the other site.
+    pub fn is_passive(&self) -> bool {
+        self.is_passive.load(Ordering::Relaxed)
     }
 
     /// Where the clients of a listener can go instead, as a Server Reference (MQTT 5, 4.11): the listeners of the same name on

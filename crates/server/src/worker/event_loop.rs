@@ -34,6 +34,7 @@ use crate::inbox::question::{LIVE_BLOCK_ENTRIES, Question};
 use crate::inbox::{Batch, Inbox};
 use crate::limits::STOP_TRANSFER_TIMEOUT;
 use crate::net::peer::{Links, PeerPlace, Urgency};
+use crate::net::site::links::SiteLinks;
 use crate::process::clock::Clock;
 use crate::status::diagnostics::Diagnostics;
 use crate::status::events::NodeEvent;
@@ -53,6 +54,8 @@ pub struct WorkerContext {
     pub inbox: Arc<Inbox<Question>>,
     /// Links to peers; `None` on a single node.
     pub links: Option<Arc<Links>>,
+    /// Links to the other site and the arbiter.
+    pub site_links: Arc<SiteLinks>,
     /// Counters.
     pub metrics: Arc<Metrics>,
     /// The worker's sign of life.
@@ -305,7 +308,7 @@ impl Worker {
                 let now = self.context.clock.now();
                 let mut lease = self.context.lease.state.write();
                 let had = !lease.until.is_zero();
-                if had && (until.is_zero() || lease.until < now) {
+                if had && (until.is_zero() || lease.until < now) && self.node.is_at_active_site() {
                     self.context.metrics.lease_lapses.add(1);
                 }
                 (lease.until, lease.incarnation) = (until, self.node.incarnation());
@@ -331,7 +334,15 @@ impl Worker {
             Action::InstallSnapshot { group, index, term } => {
                 self.queue_checkpoint_job(CheckpointJob::InstallSnapshot { group, index, term });
             }
-            Action::NewIncarnation => self.queue_checkpoint_job(CheckpointJob::NewIncarnation),
+            Action::NewIncarnation { above } => {
+                self.queue_checkpoint_job(CheckpointJob::NewIncarnation { above })
+            }
+            Action::SendSite(to, message) => self.context.site_links.send(to, &message),
+            Action::Site { history, is_passive } => {
+                self.context.router.history.store(history.0, Ordering::Relaxed);
+                self.context.drain.is_passive.store(is_passive, Ordering::Relaxed);
+            }
+            Action::RestRead { number, rest } => self.context.operations.rest_read(number, rest),
             Action::Joined { disk, decision, peers } => self.context.joins.decided(disk, (decision, peers)),
             Action::RemoveGroup(group) => self.queue_checkpoint_job(CheckpointJob::RemoveGroup(group)),
             Action::Gone(gone) => {
@@ -415,6 +426,9 @@ impl Worker {
                     }
                 }
                 drop(answer.send(floors));
+            }
+            Question::Confirmed { groups, answer } => {
+                drop(answer.send(groups.into_iter().map(|group| self.node.confirmed_index(group)).collect()));
             }
             Question::Installing { group, answer } => drop(answer.send(self.node.is_installing(group))),
             Question::LiveBlock { group, first, answer } => {

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
 use parking_lot::RwLock;
 use quorate_node::Event;
@@ -45,6 +45,8 @@ pub struct Router {
     pub mailboxes: Mailboxes,
     /// The level that the cluster uses, 0 before it is known.
     pub level: AtomicU32,
+    /// The history that the cluster holds.
+    pub history: AtomicU64,
 }
 
 impl Router {

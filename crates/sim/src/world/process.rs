@@ -445,6 +445,7 @@ impl World {
             listeners: Vec::new(),
             seed: self.random.next(),
             memory: MemoryShares::default(),
+            site: None,
         };
         let reader = log.reader();
         let trouble = Trouble::default();

@@ -281,7 +281,10 @@ impl World {
             Action::InstallSnapshot { group, index, term } => {
                 process.keeper_jobs.push_back(KeeperJob::InstallSnapshot { group, index, term });
             }
-            Action::NewIncarnation => process.keeper_jobs.push_back(KeeperJob::NewIncarnation),
+            Action::NewIncarnation { .. } => process.keeper_jobs.push_back(KeeperJob::NewIncarnation),
+            Action::SendSite(..) | Action::Site { .. } | Action::RestRead { .. } => {
+                panic!("node {} acts for a site, and its cluster is none", process.node.id())
+            }
             Action::RemoveGroup(group) => process.keeper_jobs.push_back(KeeperJob::RemoveGroup(group)),
             Action::Joined { disk, decision, .. } => self.join_decided(disk, decision.ok()),
             Action::Level(quorate_state::LEVEL) => {

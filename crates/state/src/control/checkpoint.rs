@@ -18,7 +18,7 @@ use crate::encode::{
 use crate::group_state::put_meta_head;
 use crate::hash::records_hash;
 use crate::ids::{CONTROL, GroupId, LogIndex, NodeId, Timestamp};
-use crate::record::{Changes, Key, KeyReader, RECORD_VERSION, RestoreError, kind};
+use crate::record::{Changes, Key, KeyReader, RECORD_VERSION, RestoreError, kind, rewritten};
 use crate::wire::{DecodeError, Reader, own_text, put_count, put_text};
 
 impl Control {
@@ -57,7 +57,14 @@ impl Control {
             changes.push((members_key(group), self.members.get(&group).map(Members::content)));
         }
         self.definitions.changes(&mut changes);
-        changes
+        if std::mem::take(&mut self.dirty_site) {
+            changes.push((Key::new(kind::ANCESTORS).finish(), self.ancestors_record()));
+            changes.extend(self.site_records());
+        }
+        match self.state.replaced.take() {
+            Some(keys) => rewritten(keys, self.records()),
+            None => changes,
+        }
     }
 
     /// All records, in byte order of their keys: a whole snapshot.
@@ -75,8 +82,9 @@ impl Control {
         let known = meta.chain(self.state.records()).chain(nodes).chain(placement).chain(routes);
         let limits = self.limits.iter().map(|limits| (limits_key(), limits.record()));
         let ancestors = self.ancestors_record().map(|content| (Key::new(kind::ANCESTORS).finish(), content));
+        let site = self.site_records().into_iter().filter_map(|(key, content)| Some((key, content?)));
         let known = known.chain(listeners).chain(wishes).chain(members);
-        known.chain(self.definitions.records()).chain(ancestors).chain(limits)
+        known.chain(self.definitions.records()).chain(ancestors).chain(site).chain(limits)
     }
 
     /// A number that is equal for equal states, whatever checkpoints they went through. Reads the whole state.
@@ -174,6 +182,7 @@ impl Control {
             kind::DEFINITION => self.definitions.restore_document(&mut key, content)?,
             kind::CHANGE => self.definitions.restore_change(&mut key, content)?,
             kind::ANCESTORS => self.restore_ancestors(content).map_err(bad)?,
+            kind @ kind::STANDING..=kind::OPENING => self.restore_site_record(kind, content)?,
             kind::LIMITS => self.limits = Some(SessionLimits::of_record(content).map_err(bad)?),
             _ => return self.state.restore_record(&mut key, content),
         }

@@ -1,4 +1,4 @@
-//! The history of a cluster, and those from which it was restored.
+//! The history of a cluster, and those that a restore or an unplanned site switch has ended.
 //!
 //! Owns: their identities, and where each was cut. Does not: restore.
 //! Invariants: two clusters that give one position to different messages have different histories.
@@ -23,6 +23,8 @@ pub struct Ancestor {
     history: History,
     /// For each partition, the last entry that the next history has too.
     cuts: Vec<LogIndex>,
+    /// A site switch has ended it, not a restore.
+    is_switched: bool,
 }
 
 impl fmt::Display for History {
@@ -35,7 +37,7 @@ impl Control {
     /// This cluster's history. A restored cluster has new disks, and so a new identity.
     #[must_use]
     pub fn history(&self) -> History {
-        History(self.config.cluster_id.first_chunk().map_or(0, |first| u64::from_be_bytes(*first)))
+        self.history.unwrap_or(History(self.site_id().0))
     }
 
     /// The earlier histories, the parent first, each with the last entry of a partition that the next one has too.
@@ -48,16 +50,32 @@ impl Control {
     pub fn end_history(&mut self, cuts: Vec<LogIndex>) {
         // Below this level nobody has seen a position, and an older program could not read the record.
         if self.level() >= POSITIONS_LEVEL {
-            self.ancestors.insert(0, Ancestor { history: self.history(), cuts });
-            self.ancestors.truncate(ANCESTORS_MAX);
+            self.add_ancestor(cuts, false);
         }
+    }
+
+    /// How many of the ancestors lead here by site switches alone. Flows go on from those without an operator.
+    #[must_use]
+    pub fn switched_ancestors(&self) -> usize {
+        self.ancestors.iter().take_while(|ancestor| ancestor.is_switched).count()
+    }
+
+    pub(super) fn switch_history(&mut self, history: History, cuts: Vec<LogIndex>) {
+        self.add_ancestor(cuts, true);
+        self.history = Some(history);
+    }
+
+    fn add_ancestor(&mut self, cuts: Vec<LogIndex>, is_switched: bool) {
+        self.ancestors.insert(0, Ancestor { history: self.history(), cuts, is_switched });
+        self.ancestors.truncate(ANCESTORS_MAX);
     }
 
     /// Content of the checkpoint record; none for a cluster that was never restored.
     pub(super) fn ancestors_record(&self) -> Option<Vec<u8>> {
         let mut out = BytesMut::new();
-        for Ancestor { history, cuts } in &self.ancestors {
+        for Ancestor { history, cuts, is_switched } in &self.ancestors {
             out.put_u64_le(history.0);
+            out.put_u8(u8::from(*is_switched));
             put_count(&mut out, cuts.len());
             cuts.iter().for_each(|cut| out.put_u64_le(cut.0));
         }
@@ -67,9 +85,9 @@ impl Control {
     pub(super) fn restore_ancestors(&mut self, content: &Bytes) -> Result<(), DecodeError> {
         let mut reader = Reader::new(content);
         while !reader.is_empty() {
-            let history = History(reader.u64()?);
+            let (history, is_switched) = (History(reader.u64()?), reader.flag()?);
             let cuts = (0..reader.length()?).map(|_| reader.u64().map(LogIndex)).collect::<Result<_, _>>()?;
-            self.ancestors.push(Ancestor { history, cuts });
+            self.ancestors.push(Ancestor { history, cuts, is_switched });
         }
         Ok(())
     }

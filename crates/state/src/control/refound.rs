@@ -24,7 +24,8 @@ impl Control {
     #[must_use]
     pub fn incarnation_max(&self) -> Incarnation {
         let nodes = self.nodes.values().map(|node| node.record.incarnation).max();
-        nodes.max(self.state.streams.incarnation_max()).unwrap_or_default()
+        let guests = self.guest.as_ref().map(|guest| guest.incarnation_max());
+        nodes.max(self.state.streams.incarnation_max()).max(guests).unwrap_or_default()
     }
 
     /// A state that was lost begins anew at the level that its partitions may have had.
@@ -66,15 +67,14 @@ impl Control {
     /// told through the outbox, so they hear of it in order, like of any lost node, once the new cluster runs. Routes to nodes,
     /// the nodes, their listeners and the placement are gone; routes to partitions stay.
     pub fn take_leave(&mut self, incarnation: Incarnation) {
-        let nodes: Vec<NodeId> = self.nodes.keys().copied().collect();
+        let guests = self.guest.iter().flat_map(|guest| guest.nodes.keys());
+        let nodes: BTreeSet<NodeId> = self.nodes.keys().chain(guests).copied().collect();
+        self.leave_sites();
         for node in nodes {
             // Nobody listens to effects: no node runs.
             self.declare_dead(node, incarnation, &mut Vec::new());
         }
-        self.routes.retain(|_, targets| {
-            targets.retain(|target| matches!(target, RouteTarget::Partition(_)));
-            !targets.is_empty()
-        });
+        self.keep_partition_routes();
         self.nodes = Default::default();
         self.listeners = Default::default();
         self.placement = Default::default();

@@ -19,7 +19,7 @@ use crate::inflight::Inflight;
 use crate::joined_shares::JoinedShares;
 use crate::partition::{NO_ROUTE, Partition};
 use crate::queue::Queue;
-use crate::record::{Changes, Key, KeyReader, RECORD_VERSION, RestoreError, kind};
+use crate::record::{Changes, Key, KeyReader, RECORD_VERSION, RestoreError, kind, rewritten};
 use crate::resource::Mark;
 use crate::session::{Session, Subscription, dirty};
 use crate::share::Share;
@@ -64,7 +64,10 @@ impl Partition {
         changes.extend(self.displaced.changes().map(|(epoch, content)| (displaced_key(epoch), content)));
         self.shares.changes(&mut changes);
         changes.extend(self.taken.changes().map(|(block, content)| (taken_key(block), content)));
-        changes
+        match self.state.replaced.take() {
+            Some(keys) => rewritten(keys, self.records()),
+            None => changes,
+        }
     }
 
     /// All records, in byte order of their keys: a whole snapshot.

@@ -166,6 +166,12 @@ impl Partition {
     /// # Errors
     /// When the state cannot be put together again.
     pub fn without(mut self, lost: &BTreeSet<LogIndex>) -> Result<(Partition, u64), RestoreError> {
+        let alive = std::iter::successors(self.live.first_from(LogIndex(0)), |last| {
+            self.live.first_from(LogIndex(last.0 + 1))
+        });
+        let lost: BTreeSet<LogIndex> = alive
+            .filter(|position| self.locate(*position).is_none_or(|at| lost.contains(&at.index)))
+            .collect();
         let is_lost = |queued: &Queued| !queued.is_received() && lost.contains(&queued.message.index);
         let mut count = 0;
         let sessions: Vec<SessionId> = self.sessions.iter_by_id().map(|session| session.id).collect();

@@ -60,7 +60,8 @@ impl Turn<'_> {
         let handover = Handover::default();
         handover.objects.set(chain.head().map_or(0, |head| head.number + 1));
         // A table that has less than the archive says so, like one that has lost commits.
-        let writer = Writer::new(server, table, self.assignment.session, chain.position());
+        let writer = Writer::new(server, table, self.assignment.session, chain.position())
+            .after_switches(&self.assignment.switched);
         let reader = Reader::at(shelf.clone(), handover.objects.get());
         tokio::select! {
             () = self.store(chain, every, Some(&handover)) => {}

@@ -135,7 +135,7 @@ impl Node {
                 continue;
             };
             let answer = match wanted {
-                Wanted::Bound => PeerMessage::RetainedBound { query, index: partition.applied() },
+                Wanted::Bound => PeerMessage::RetainedBound { query, index: partition.position() },
                 Wanted::Page(wish, after) => {
                     let room = RetainedRoom {
                         messages: u32::try_from(RETAINED_PAGE_MESSAGES_MAX).unwrap_or(u32::MAX),

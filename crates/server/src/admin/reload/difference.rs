@@ -44,13 +44,15 @@ impl Difference {
 
 /// The configuration that may be in force at once: `old`, with what counts live of `new`.
 pub fn merge(old: &Config, new: &Config) -> (Config, Difference) {
-    let Config { node, listeners, admin, peer, cluster, limits, storage, sys, log, telemetry, secrets } = new;
+    let Config { node, listeners, admin, peer, cluster, limits, storage, sys, log, telemetry, secrets, site } =
+        new;
     let mut difference = Difference::default();
     let mut merged = old.clone();
     compare_node(&mut difference, &old.node, node);
     merged.listeners = merge_listeners(&mut difference, &old.listeners, listeners);
     merged.admin = merge_admin(&mut difference, &old.admin, admin);
     difference.note(Kind::Restart, "peer", &old.peer, peer);
+    difference.note(Kind::Restart, "site", &old.site, site);
     compare_cluster(&mut difference, &old.cluster, cluster);
     merged.limits = merge_limits(&mut difference, &old.limits, limits);
     merged.storage = merge_storage(&mut difference, &old.storage, storage);

@@ -222,7 +222,6 @@ fn verify_content<R: Read>(mut content: BackupContent<R>, head: &BackupHead) -> 
             Part::Records(some) => records.extend(some),
             Part::Mark(mark) => {
                 verifier.group(group, &mark, &std::mem::take(&mut bodies), std::mem::take(&mut records))?;
-                verifier.summary.cuts.extend((group != CONTROL.0).then_some((group, mark.index)));
             }
         }
     }
@@ -333,6 +332,7 @@ impl<'a> Verifier<'a> {
             }
             from = LogIndex(index.saturating_add(1));
         }
+        self.summary.cuts.insert(group, partition.position().0);
         let counts = partition.counts();
         let summary = &mut self.summary;
         summary.sessions += counts.sessions;

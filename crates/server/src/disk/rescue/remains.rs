@@ -11,9 +11,7 @@ use std::{fs, io};
 
 use bytes::Bytes;
 use quorate_node::machine::Machine;
-use quorate_state::{
-    BatchView, CONTROL, ClusterConfig, Control, GroupId, LogIndex, Partition, PartitionConfig,
-};
+use quorate_state::{CONTROL, ClusterConfig, GroupId, LogIndex, Partition, PartitionConfig};
 use quorate_storage::checkpoint::IndexStore;
 use quorate_storage::disk::ViewDisk;
 use quorate_storage::identity::{self, DirectoryLock};
@@ -235,8 +233,7 @@ impl Remains {
         partition: &PartitionConfig,
     ) -> (AppliedMark, Machine) {
         let mut machine = if group == CONTROL {
-            let control = Control::bootstrap(cluster.clone(), &self.founding.first_records());
-            Machine::Control(Box::new(control))
+            Machine::Control(Box::new(self.founding.first_control()))
         } else {
             let config = PartitionConfig { group, partitions: cluster.partitions, ..partition.clone() };
             Machine::Partition(Box::new(Partition::new(config)))
@@ -265,14 +262,11 @@ impl Remains {
                 break;
             }
             for entry in entries {
-                let has_commands = entry.entry_type == 0 && !entry.data.is_empty();
-                if has_commands && BatchView::new(&entry.data).is_err() {
+                let index = LogIndex(entry.index);
+                if entry.entry_type != 0 {
+                    machine.skip(index);
+                } else if machine.apply(index, (&entry.context, &entry.data), &mut Vec::new()).is_err() {
                     return last - mark.index;
-                }
-                if has_commands {
-                    machine.apply(LogIndex(entry.index), &entry.data, &mut Vec::new());
-                } else {
-                    machine.skip(LogIndex(entry.index));
                 }
                 (mark.index, mark.term) = (entry.index, entry.term);
             }

@@ -310,6 +310,30 @@ catalog! {
         PUBLISHER_OVERDUE = Gauge "quorate_publisher_overdue_resources" ["flow"]
             "resources whose newest event has used up its retries, and is still being tried";
     }
+    "Second site" {
+        SITE_ACTIVE = Gauge "quorate_site_active" []
+            "1 while this site is the active one";
+        SITE_FENCED = Gauge "quorate_site_fenced" []
+            "1 while this site was active and has lost its lease or met a higher term";
+        SITE_FILLING = Gauge "quorate_site_filling" []
+            "1 while this site is being filled, and so cannot take over";
+        SITE_TERM = Gauge "quorate_site_term" []
+            "the highest site term that this site has met";
+        SITE_LINK_UP = Gauge "quorate_site_link_up" []
+            "1 while this node hears the other site's leader of control";
+        SITE_LAG = Gauge "quorate_site_lag_seconds" []
+            "age of the oldest entry that the standby may lack, silence included; absent while unknown";
+        SITE_LAG_BYTES = Gauge "quorate_site_lag_bytes" []
+            "bytes of entries that the standby is known to lack";
+        SITE_LEASE = Gauge "quorate_site_lease_seconds" []
+            "time left of the active site's lease";
+        SITE_ARBITER_UP = Gauge "quorate_site_arbiter_up" []
+            "1 while the arbiter answers and knows both sites; absent without `site.arbiter`";
+        SITE_REFILLS = Counter "quorate_site_refills_total" []
+            "times that this standby had to be filled again";
+        SITE_LOWER_TERM_AGE = Gauge "quorate_site_lower_term_age_seconds" []
+            "time since the other site last claimed to be active in a lower term; absent if it never has";
+    }
     "Process and disk" {
         BUILD_INFO = Gauge "quorate_build_info" ["version"]
             "always 1; the label gives the version";
