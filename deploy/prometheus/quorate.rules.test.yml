@@ -1058,6 +1058,10 @@ tests:
         values: '3600x1200'
       - series: 'quorate_backup_last_timestamp_seconds{job="never", instance="m1"}'
         values: '0x1200'
+      - series: 'quorate_backup_last_timestamp_seconds{job="standby", instance="w1"}'
+        values: '3600x1200'
+      - series: 'quorate_site_active{job="standby", instance="w1"}'
+        values: '0x1200'
     promql_expr_test:
       - expr: 'count by (job) (ALERTS{alertname="QuorateBackupOld", alertstate="firing"})'
         eval_time: 48h
@@ -1321,3 +1325,206 @@ tests:
       - expr: 'count by (flow) (ALERTS{alertname="QuoratePublisherEventOverdue", alertstate="firing"})'
         eval_time: 31m
         exp_samples: []
+  - name: QuorateSiteLagging
+    interval: 15s
+    input_series:
+      - series: 'quorate_site_lag_seconds{job="quorate", instance="n1"}'
+        values: '0x39 31+15x79 0x59'
+      - series: 'quorate_site_lag_seconds{job="well", instance="w1"}'
+        values: '1x180'
+    promql_expr_test:
+      - expr: 'count by (job) (ALERTS{alertname="QuorateSiteLagging", alertstate="firing"})'
+        eval_time: 9m45s
+        exp_samples: []
+      - expr: 'count by (job) (ALERTS{alertname="QuorateSiteLagging", alertstate="firing"})'
+        eval_time: 11m45s
+        exp_samples: []
+      - expr: 'count by (job) (ALERTS{alertname="QuorateSiteLagging", alertstate="firing"})'
+        eval_time: 12m
+        exp_samples:
+          - labels: '{job="quorate"}'
+            value: 1
+      - expr: 'count by (job) (ALERTS{alertname="QuorateSiteLagging", alertstate="firing"})'
+        eval_time: 29m30s
+        exp_samples:
+          - labels: '{job="quorate"}'
+            value: 1
+      - expr: 'count by (job) (ALERTS{alertname="QuorateSiteLagging", alertstate="firing"})'
+        eval_time: 31m
+        exp_samples: []
+  - name: QuorateSiteLinkDown
+    interval: 15s
+    input_series:
+      - series: 'quorate_site_link_up{job="quorate", instance="n1"}'
+        values: '1x39 0x79 1x59'
+      - series: 'quorate_site_link_up{job="quorate", instance="n2"}'
+        values: '0x180'
+    promql_expr_test:
+      - expr: 'count by (job) (ALERTS{alertname="QuorateSiteLinkDown", alertstate="firing"})'
+        eval_time: 9m45s
+        exp_samples: []
+      - expr: 'count by (job) (ALERTS{alertname="QuorateSiteLinkDown", alertstate="firing"})'
+        eval_time: 10m45s
+        exp_samples: []
+      - expr: 'count by (job) (ALERTS{alertname="QuorateSiteLinkDown", alertstate="firing"})'
+        eval_time: 11m
+        exp_samples:
+          - labels: '{job="quorate"}'
+            value: 1
+      - expr: 'count by (job) (ALERTS{alertname="QuorateSiteLinkDown", alertstate="firing"})'
+        eval_time: 29m30s
+        exp_samples:
+          - labels: '{job="quorate"}'
+            value: 1
+      - expr: 'count by (job) (ALERTS{alertname="QuorateSiteLinkDown", alertstate="firing"})'
+        eval_time: 31m
+        exp_samples: []
+  - name: QuorateSiteArbiterDown
+    interval: 15s
+    input_series:
+      - series: 'quorate_site_arbiter_up{job="quorate", instance="n1"}'
+        values: '1x39 0x79 1x59'
+      - series: 'quorate_site_arbiter_up{job="quorate", instance="n2"}'
+        values: '0x180'
+    promql_expr_test:
+      - expr: 'count by (job) (ALERTS{alertname="QuorateSiteArbiterDown", alertstate="firing"})'
+        eval_time: 9m45s
+        exp_samples: []
+      - expr: 'count by (job) (ALERTS{alertname="QuorateSiteArbiterDown", alertstate="firing"})'
+        eval_time: 14m45s
+        exp_samples: []
+      - expr: 'count by (job) (ALERTS{alertname="QuorateSiteArbiterDown", alertstate="firing"})'
+        eval_time: 15m
+        exp_samples:
+          - labels: '{job="quorate"}'
+            value: 1
+      - expr: 'count by (job) (ALERTS{alertname="QuorateSiteArbiterDown", alertstate="firing"})'
+        eval_time: 29m30s
+        exp_samples:
+          - labels: '{job="quorate"}'
+            value: 1
+      - expr: 'count by (job) (ALERTS{alertname="QuorateSiteArbiterDown", alertstate="firing"})'
+        eval_time: 31m
+        exp_samples: []
+  - name: QuorateSiteRefilled
+    interval: 15s
+    input_series:
+      - series: 'quorate_site_refills_total{job="quorate", instance="n1"}'
+        values: '0x39 1x280'
+      - series: 'quorate_site_refills_total{job="well", instance="w1"}'
+        values: '2x320'
+    promql_expr_test:
+      - expr: 'count by (job) (ALERTS{alertname="QuorateSiteRefilled", alertstate="firing"})'
+        eval_time: 9m45s
+        exp_samples: []
+      - expr: 'count by (job) (ALERTS{alertname="QuorateSiteRefilled", alertstate="firing"})'
+        eval_time: 10m
+        exp_samples:
+          - labels: '{job="quorate"}'
+            value: 1
+      - expr: 'count by (job) (ALERTS{alertname="QuorateSiteRefilled", alertstate="firing"})'
+        eval_time: 1h9m
+        exp_samples:
+          - labels: '{job="quorate"}'
+            value: 1
+      - expr: 'count by (job) (ALERTS{alertname="QuorateSiteRefilled", alertstate="firing"})'
+        eval_time: 1h11m
+        exp_samples: []
+  - name: QuorateSiteLowerTermMet
+    interval: 15s
+    input_series:
+      - series: 'quorate_site_lower_term_age_seconds{job="quorate", instance="n1"}'
+        values: '_x40 0+15x280'
+      - series: 'quorate_site_lower_term_age_seconds{job="quorate", instance="n2"}'
+        values: '86400+15x320'
+    promql_expr_test:
+      - expr: 'count by (job) (ALERTS{alertname="QuorateSiteLowerTermMet", alertstate="firing"})'
+        eval_time: 9m45s
+        exp_samples: []
+      - expr: 'count by (job) (ALERTS{alertname="QuorateSiteLowerTermMet", alertstate="firing"})'
+        eval_time: 10m
+        exp_samples:
+          - labels: '{job="quorate"}'
+            value: 1
+      - expr: 'count by (job) (ALERTS{alertname="QuorateSiteLowerTermMet", alertstate="firing"})'
+        eval_time: 1h9m
+        exp_samples:
+          - labels: '{job="quorate"}'
+            value: 1
+      - expr: 'count by (job) (ALERTS{alertname="QuorateSiteLowerTermMet", alertstate="firing"})'
+        eval_time: 1h11m
+        exp_samples: []
+  - name: a standby is not ready by design
+    interval: 15s
+    input_series:
+      - series: 'quorate_ready{job="quorate", instance="standby"}'
+        values: '0x20'
+      - series: 'quorate_site_active{job="quorate", instance="standby"}'
+        values: '0x20'
+      - series: 'quorate_site_fenced{job="quorate", instance="standby"}'
+        values: '0x20'
+      - series: 'quorate_ready_clause{job="quorate", instance="standby", clause="site"}'
+        values: '0x20'
+      - series: 'quorate_ready_clause{job="quorate", instance="standby", clause="lease"}'
+        values: '1x20'
+      - series: 'quorate_ready{job="quorate", instance="broken"}'
+        values: '0x20'
+      - series: 'quorate_site_active{job="quorate", instance="broken"}'
+        values: '0x20'
+      - series: 'quorate_site_fenced{job="quorate", instance="broken"}'
+        values: '0x20'
+      - series: 'quorate_ready_clause{job="quorate", instance="broken", clause="site"}'
+        values: '0x20'
+      - series: 'quorate_ready_clause{job="quorate", instance="broken", clause="lease"}'
+        values: '0x20'
+      - series: 'quorate_ready{job="quorate", instance="fenced"}'
+        values: '0x20'
+      - series: 'quorate_site_active{job="quorate", instance="fenced"}'
+        values: '0x20'
+      - series: 'quorate_site_fenced{job="quorate", instance="fenced"}'
+        values: '1x20'
+      - series: 'quorate_ready_clause{job="quorate", instance="fenced", clause="site"}'
+        values: '0x20'
+      - series: 'quorate_ready_clause{job="quorate", instance="fenced", clause="lease"}'
+        values: '1x20'
+      - series: 'quorate_ready{job="quorate", instance="active"}'
+        values: '0x20'
+      - series: 'quorate_site_active{job="quorate", instance="active"}'
+        values: '1x20'
+      - series: 'quorate_site_fenced{job="quorate", instance="active"}'
+        values: '0x20'
+      - series: 'quorate_ready_clause{job="quorate", instance="active", clause="site"}'
+        values: '0x20'
+      - series: 'quorate_ready_clause{job="quorate", instance="active", clause="lease"}'
+        values: '1x20'
+    promql_expr_test:
+      - expr: 'count by (instance) (ALERTS{alertname="QuorateNotReady", alertstate="firing"})'
+        eval_time: 4m
+        exp_samples:
+          - labels: '{instance="broken"}'
+            value: 1
+          - labels: '{instance="fenced"}'
+            value: 1
+          - labels: '{instance="active"}'
+            value: 1
+  - name: a standby runs no flows
+    interval: 15s
+    input_series:
+      - series: 'quorate_site_active{job="quorate", instance="n1"}'
+        values: '1x40'
+      - series: 'quorate_flow_has_worker{job="quorate", instance="n1", flow="a"}'
+        values: '0x40'
+      - series: 'quorate_publisher_connected{job="quorate", instance="n1", flow="a"}'
+        values: '0x40'
+      - series: 'quorate_site_active{job="standby", instance="n1"}'
+        values: '0x40'
+      - series: 'quorate_flow_has_worker{job="standby", instance="n1", flow="a"}'
+        values: '0x40'
+      - series: 'quorate_publisher_connected{job="standby", instance="n1", flow="a"}'
+        values: '0x40'
+    promql_expr_test:
+      - expr: 'count by (job) (ALERTS{alertname=~"QuorateFlowWithoutWorker|QuoratePublisherDisconnected", alertstate="firing"})'
+        eval_time: 6m
+        exp_samples:
+          - labels: '{job="quorate"}'
+            value: 2

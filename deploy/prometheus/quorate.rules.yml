@@ -40,7 +40,7 @@ groups:
           description: "The process is running, but its worker has not answered for a minute, so the node serves no clients."
           runbook: docs/operations/alerts.md#quorateworkerstuck
       - alert: QuorateNotReady
-        expr: quorate_ready == 0 unless on (instance, job) quorate_draining == 1
+        expr: quorate_ready == 0 unless on (instance, job) quorate_draining == 1 unless on (instance, job) (quorate_site_active + quorate_site_fenced == 0 unless on (instance, job) quorate_ready_clause{clause!="site"} == 0)
         for: 2m
         labels:
           severity: warning
@@ -298,7 +298,7 @@ groups:
           runbook: docs/operations/alerts.md#quorateflowstopped
       # A worker in trouble gives up its session from time to time; that case has its own alerts.
       - alert: QuorateFlowWithoutWorker
-        expr: max by (job, flow) (quorate_flow_has_worker) == 0 unless max by (job, flow) (quorate_flow_worker_state{state=~"retrying|stopped"}) == 1 unless max by (job, flow) (quorate_flow_paused) == 1
+        expr: max by (job, flow) (quorate_flow_has_worker) == 0 unless max by (job, flow) (quorate_flow_worker_state{state=~"retrying|stopped"}) == 1 unless max by (job, flow) (quorate_flow_paused) == 1 unless on (job) max by (job) (quorate_site_active) == 0
         for: 2m
         labels:
           severity: critical
@@ -395,7 +395,7 @@ groups:
           description: "The file on disk has been invalid for five minutes. The node still uses the last valid configuration."
           runbook: docs/operations/alerts.md#quorateconfigurationbroken
       - alert: QuorateBackupOld
-        expr: time() - (max by (job) (quorate_backup_last_timestamp_seconds) > 0) > 2 * 86400
+        expr: time() - (max by (job) (quorate_backup_last_timestamp_seconds) > 0) > 2 * 86400 unless on (job) max by (job) (quorate_site_active) == 0
         for: 10m
         labels:
           severity: warning
@@ -446,7 +446,7 @@ groups:
   - name: quorate-publisher
     rules:
       - alert: QuoratePublisherDisconnected
-        expr: max by (job, flow) (quorate_publisher_connected) == 0
+        expr: max by (job, flow) (quorate_publisher_connected) == 0 unless on (job) max by (job) (quorate_site_active) == 0
         for: 5m
         labels:
           severity: critical
@@ -488,3 +488,49 @@ groups:
           summary: "The server of publisher {{ $labels.flow }} keeps refusing the newest event of a resource"
           description: "The event has used up its retries. It is never given up, and the machine may be in the wrong state until it is taken."
           runbook: docs/operations/alerts.md#quoratepublishereventoverdue
+
+  - name: quorate-sites
+    rules:
+      - alert: QuorateSiteLagging
+        expr: max by (job) (quorate_site_lag_seconds) > 30
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The standby is {{ $value | humanizeDuration }} behind the active site"
+          description: "If the active site is lost now, the standby may lack the messages of that time."
+          runbook: docs/operations/alerts.md#quoratesitelagging
+      - alert: QuorateSiteLinkDown
+        expr: max by (job) (quorate_site_link_up) == 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "No node of this site hears the other site"
+          description: "The other site is down, or the link is cut. The standby gets no new messages."
+          runbook: docs/operations/alerts.md#quoratesitelinkdown
+      - alert: QuorateSiteRefilled
+        expr: max by (job) (increase(quorate_site_refills_total[1h])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "The standby had to be filled again"
+          description: "It could not continue from the log of the active site. It cannot take over until the fill is complete."
+          runbook: docs/operations/alerts.md#quoratesiterefilled
+      - alert: QuorateSiteArbiterDown
+        expr: max by (job) (quorate_site_arbiter_up) == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "No node of this site can count on the arbiter"
+          description: "The arbiter does not answer, or has no record of the two sites. If the link between the sites fails too, the active site stops."
+          runbook: docs/operations/alerts.md#quoratesitearbiterdown
+      - alert: QuorateSiteLowerTermMet
+        expr: min by (job) (quorate_site_lower_term_age_seconds) < 3600
+        labels:
+          severity: critical
+        annotations:
+          summary: "The other site claimed to be active in a lower term"
+          description: "It has not noticed that this site took over, and may hold acknowledged messages that this site lacks."
+          runbook: docs/operations/alerts.md#quoratesitelowertermmet

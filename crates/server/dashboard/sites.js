@@ -16,6 +16,8 @@ import { bytes, seconds, sentence } from './text.js';
 const NO_SITE_PAUSE_MS = 60_000;
 /** As in the alert QuorateSiteLagging. */
 const LAG_SECONDS_MAX = 30;
+/** The roles in which a site needs a lease. */
+const LEASED = ['active', 'switching', 'fenced'];
 
 /** @type {{[role in import('./api.js').SiteRole]: Tone}} */
 const TONES = { new: 'quiet', filling: 'warn', standby: 'info', promoting: 'warn', active: 'ok', switching: 'warn', fenced: 'bad' };
@@ -61,11 +63,11 @@ export function sitePanel({ site, error }) {
       partner !== null && ['Link', other ? badge('ok', 'up') : badge('bad', 'down')],
       partner !== null && ['Lag', site.lag_seconds === null ? 'unknown' : `${seconds(site.lag_seconds)}, ${bytes(site.lag_bytes)}`],
       ['Arbiter', badge(...ARBITER[site.arbiter])],
-      site.is_fencing && ['Lease', site.lease_seconds === null ? 'none' : `${seconds(site.lease_seconds)} left`],
+      site.is_fencing && LEASED.includes(site.role) && ['Lease', site.lease_seconds === null ? 'none' : `${seconds(site.lease_seconds)} left`],
       site.role === 'active' && ['Acknowledges', site.acknowledges_both ? 'when both sites have a message' : 'when this site has a message'],
     ]),
     found.length > 0 && h('ul', { class: 'findings' }, found.map((text) => h('li', {}, badge('warn', ''), h('span', {}, withCode(text))))),
-    site.next && h('p', { class: 'muted' }, 'Next: ', withCode(site.next)));
+    site.next && h('p', { class: 'muted advice' }, 'Next: ', withCode(site.next)));
 }
 
 /** @param {NonNullable<SiteState['other']>} site */

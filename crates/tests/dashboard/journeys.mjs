@@ -18,7 +18,7 @@ import { createInterface } from 'node:readline';
 import { parseArgs } from 'node:util';
 import { ACCESS } from './access.mjs';
 import { MOCKED_FLOWS, REAL_FLOWS } from './flows.mjs';
-import { Mock } from './mock.mjs';
+import { Mock, SITE } from './mock.mjs';
 import { Skip, button, connect, disconnect, go, publish, reads, seen, subscribe, visit } from './steps.mjs';
 
 const { values: options } = parseArgs({
@@ -403,6 +403,28 @@ for (const older of [false, true]) {
     await shoot(page, `down-${older}`);
   };
 }
+
+MOCKED['sites: a cluster that is no site has no panel'] = async ({ open }) => {
+  const page = await open();
+  await Promise.all([page.waitForResponse('**/v1/site'), go(page, '#/cluster')]);
+  await seen(page.getByRole('region', { name: 'Nodes' }));
+  assert.equal(await page.getByRole('region', { name: 'Sites' }).count(), 0);
+};
+
+MOCKED['sites: the panel shows both sites, and warns when the link and the arbiter fail'] = async ({ open, mock, shoot }) => {
+  mock.site = SITE;
+  const page = await open();
+  await go(page, '#/cluster');
+  const sites = page.getByRole('region', { name: 'Sites' });
+  await reads(sites, /east . active term 2.*west . standby term 2.*Link. up.*Lag0.2 s, 2 KiB.*Arbiter. up.*Lease8.5 s left/);
+  assert.equal(await sites.getByRole('listitem').count(), 0);
+  await shoot(page, 'sites');
+  mock.site = { ...SITE, role: 'fenced', other: null, arbiter: 'down', lease_seconds: null, lag_seconds: null, problems: ['check `site.peers`'], next: null };
+  await reads(sites, /east . fenced.*Link. down.*Lagunknown.*Arbiter. down.*Leasenone/);
+  assert.equal(await sites.getByRole('listitem').count(), 4);
+  await accessible(page, 'sites');
+  await shoot(page, 'sites-cut');
+};
 
 for (const viewport of [{ width: 390, height: 844 }, PHONE, { width: 320, height: 640 }]) {
   MOCKED[`no view scrolls sideways at ${viewport.width} pixels`] = async ({ open, shoot }) => {

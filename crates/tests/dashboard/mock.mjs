@@ -27,6 +27,13 @@ const FLOWS = [
   flow('press.counts', { state: 'retrying', reason: 'the database answers: <img src=x> is starting up', backlog: backlog(1_000_000, { refused: 312 }) }),
 ];
 
+/** An active site whose standby follows closely. */
+export const SITE = {
+  name: 'east', role: 'active', term: 2, serves: true, has_quorum: true, history: '00000000000004d2', lease_seconds: 8.5, partner: 'west',
+  other: { name: 'west', role: 'standby', term: 2 }, arbiter: 'up', is_fencing: true, acknowledges_both: false, lag_seconds: 0.2, lag_bytes: 2048,
+  problems: [], next: '`quorate site switch` hands over without loss', groups: [],
+};
+
 /** The state. A drain moves one leader at each look at the cluster, as a real one does over time. */
 export class Mock {
   constructor({ token = null } = {}) {
@@ -39,6 +46,8 @@ export class Mock {
     /** Answer as a node before findings were part of the state. */
     this.older = false;
     this.blocked = new Set(['n3']);
+    /** Null for a cluster that is no site. */
+    this.site = null;
     this.level = 'info';
     this.calls = [];
     this.nodes = ['n1', 'n2', 'n3'].map((name, index) => ({ id: index + 1, name, zone: 'abc'[index] }));
@@ -98,6 +107,8 @@ export class Mock {
         return key === 'state' ? [200, this.clusterState()] : [200, { level: 1, can_finalize: false, supported: [], blockers: [] }];
       case 'GET whoami':
         return [200, { name: headers.authorization ? '(token_file)' : '(anonymous)', role: 'admin', by_token: Boolean(headers.authorization), mode: 'open' }];
+      case 'GET site':
+        return this.site ? [200, this.site] : failed(404, 'not_a_site', 'this cluster is not one of two sites');
       case 'GET figures':
         return [200, this.figures()];
       case 'GET events':

@@ -53,7 +53,7 @@ const SERVER_REFUSES: [&str; 2] = ["QuoratePublisherPublishesFailing", "QuorateP
 const VERSIONS_MIXED: &str = "QuorateVersionsMixed";
 
 /// Alerts of changed figures.
-const REPLAYED: [&str; 30] = [
+const REPLAYED: [&str; 35] = [
     "QuorateWorkerStuck",
     "QuorateDrainingTooLong",
     VERSIONS_MIXED,
@@ -84,6 +84,11 @@ const REPLAYED: [&str; 30] = [
     "QuorateMemoryHigh",
     "QuorateMemoryNearlyFull",
     "QuorateFilesHigh",
+    "QuorateSiteLagging",
+    "QuorateSiteLinkDown",
+    "QuorateSiteRefilled",
+    "QuorateSiteArbiterDown",
+    "QuorateSiteLowerTermMet",
 ];
 
 /// Alerts that may fire on a healthy cluster when the machine of the test has little left.
@@ -125,6 +130,11 @@ const BROKEN: &[Change] = &[
     RETAINED,
     ("process_resident_memory_bytes", Become::Value(1e15)),
     ("process_open_fds", Become::Value(1e12)),
+    ("quorate_site_lag_seconds", Become::Value(600.0)),
+    ("quorate_site_link_up", Become::Value(0.0)),
+    ("quorate_site_refills_total", Become::Growing(1.0)),
+    ("quorate_site_arbiter_up", Become::Value(0.0)),
+    ("quorate_site_lower_term_age_seconds", Become::Value(1.0)),
 ];
 
 /// The series of a listener with a certificate and a revocation list, which the cluster of this test does not have.
@@ -137,6 +147,13 @@ const FLOW: &str = "quorate_flow_worker_state{flow=\"a\",state=\"retrying\"} 0\n
                     quorate_flow_messages_total{flow=\"a\",outcome=\"dead\"} 0\n\
                     quorate_flow_gaps_total{flow=\"a\"} 0\n\
                     quorate_flow_replica_differences{flow=\"a\"} 0\n";
+
+/// The series of a site, which that cluster is not.
+const SITE: &str = "quorate_site_lag_seconds 0\n\
+                    quorate_site_link_up 1\n\
+                    quorate_site_refills_total 0\n\
+                    quorate_site_arbiter_up 1\n\
+                    quorate_site_lower_term_age_seconds 1e6\n";
 
 /// Runs all of it.
 pub fn run(rules: &Path) -> Result<()> {
@@ -354,7 +371,7 @@ fn replayed(rules: &Path, metrics: &[String]) -> Result<()> {
     let [first, second, third] = metrics else { anyhow::bail!("three nodes were asked") };
     let newer = third.replace(VERSION, &format!("{VERSION}9."));
     let shown = [
-        ("breaks", Replay::start(format!("{first}{TLS_LISTENER}{FLOW}"), BROKEN)?),
+        ("breaks", Replay::start(format!("{first}{TLS_LISTENER}{FLOW}{SITE}"), BROKEN)?),
         ("well", Replay::start(second.clone(), &[RETAINED])?),
         ("old", Replay::start(third.clone(), &[RETAINED])?),
     ];
