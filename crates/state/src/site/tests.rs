@@ -4,12 +4,12 @@ use std::fmt::Debug;
 
 use super::apply::{Follow, apply_step};
 use super::*;
-use crate::command::{Command, Message, NodeRecord, RouteTarget, SessionExpiry, Will};
+use crate::command::{Command, Identity, Message, NodeRecord, RouteTarget, SessionExpiry, Voucher, Will};
 use crate::control::{ClusterConfig, Control, LEVEL, NodeStatus, PASSIVE_SITE};
 use crate::effect::{Effect, Reply};
 use crate::entry::BatchBuilder;
 use crate::field::Field;
-use crate::ids::SiteId;
+use crate::ids::{SiteId, WillId};
 use crate::machine::Machine;
 use crate::partition::Partition;
 use crate::testing::*;
@@ -405,15 +405,18 @@ fn planned_takeover_lets_the_old_site_follow_without_a_fill() {
 #[test]
 fn unplanned_takeover_cuts_the_old_site_off() {
     let (mut east, mut west) = partitions();
+    east.group.connect("c", 1);
+    west.follow(&mut east);
     let cut = west.progress().position;
     east.group.one(publish("t/1", "never followed"));
     west.turn(SECOND, Turn::Take(Start::Unplanned));
     let reign = Reign { term: SECOND, start: Start::Unplanned, parent: FIRST, cut, ended: false };
     assert_eq!((west.progress().mode, west.progress().reign), (Mode::Writing, reign));
     assert!(!east.progress().reign.is_continued_by(SECOND, Some(Turn::Take(Start::Unplanned))));
+    assert_eq!(west.group.machine.counts().online, 0);
     let late = east.data(east.progress().position);
     west.follow_at(LogIndex(west.progress().position.0 + 1), FIRST, late);
-    west.group.one(publish("t/1", "of an incarnation below the floor"));
+    west.group.one(publish("t/1", "of the node that held the connection"));
     assert_eq!(received(&mut west), ["before the reign", "before the fill"]);
 }
 
@@ -433,7 +436,8 @@ fn will_of_the_old_site_waits_for_its_client_to_return() {
     for start in [Start::Planned, Start::Unplanned] {
         let (mut east, mut west) = partitions();
         let mut command = connect("c", 1);
-        if let Command::Connect { will, expiry, .. } = &mut command {
+        if let Command::Connect { will, expiry, principal, .. } = &mut command {
+            *principal = Identity::new(text(""), Voucher::Nothing);
             *will = Some(Will { delay_s: 0, message: message("w", "gone") });
             *expiry = SessionExpiry::AtClose;
         }
@@ -442,9 +446,9 @@ fn will_of_the_old_site_waits_for_its_client_to_return() {
         west.group.stamp = east.group.stamp;
         west.turn(SECOND, Turn::Take(start));
         west.group.wait_s(RETURN_S - 1);
-        assert_eq!(west.group.machine.wills_due(), 0, "{start:?}");
+        assert_eq!(west.group.machine.due_wills(WillId(0)).count(), 0, "{start:?}");
         west.group.wait_s(1);
-        assert_eq!(west.group.machine.wills_due(), 1, "{start:?}");
+        assert_eq!(west.group.machine.due_wills(WillId(0)).count(), 1, "{start:?}");
     }
 }
 
