@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 /// Commands whose next word is part of the name.
-pub const GROUPS: [&str; 18] = [
+pub const GROUPS: [&str; 19] = [
     "ban",
     "cert",
     "cluster",
@@ -19,6 +19,7 @@ pub const GROUPS: [&str; 18] = [
     "retained",
     "role",
     "sessions",
+    "site",
     "subscriptions",
     "token",
     "trace",

@@ -1,8 +1,9 @@
 //! Operating flows: every `quorate flow` command, in the state that the manual or a hint gives it for.
 
-use quorate_api::flows::FlowState;
+use quorate_api::flows::{FlowState, FlowStatus};
 use quorate_tests::flows::{Database, Postgres, publish};
 use quorate_tests::{Cluster, wait_for};
+use serde_json::json;
 
 use crate::Scenario;
 use crate::command::Command;
@@ -144,6 +145,24 @@ fn restore_and_adopt(plant: &mut Plant) {
     plant.wait_values("readings", &["1", "2", "3", "4", "5"]);
 }
 
+/// The file is written by hand, in the history that the restore has ended. `sites` replays one that a site has saved.
+fn replay_a_rest(plant: &mut Plant, before: &FlowStatus) {
+    let line = json!({
+        "history": before.history, "partition": before.partition, "publisher": "0000000000000001", "routed": true, "copy": false,
+        "position": "000000010000000000000000", "time": "2026-01-01T00:00:00Z", "topic": "readings", "qos": 1, "retain": false,
+        "payload": "6",
+    });
+    std::fs::write(plant.cluster.dir().join("rest.jsonl"), format!("{line}\n")).unwrap();
+    for _ in 0..2 {
+        plant.operator.run("flow replay readings --rest rest.jsonl");
+        plant.wait_values("readings", &["1", "2", "3", "4", "5", "6"]);
+    }
+    let broker = format!("127.0.0.1:{}", plant.cluster.node(0).mqtt_port);
+    let replay = Command::parse("flow replay --rest rest.jsonl --into topics").with("--broker", broker);
+    plant.operator.expect(replay, "replayed 1 message");
+    plant.wait_values("readings", &["1", "2", "3", "4", "5", "6", "6"]);
+}
+
 fn verify_replay_and_prune(plant: &mut Plant) {
     let folder = plant.cluster.dir().join("archive");
     std::fs::create_dir(&folder).unwrap();
@@ -180,5 +199,7 @@ fn every_command_about_flows_has_its_effect() {
     drop_and_retry_dead_letters(&mut plant);
     run_a_worker_of_its_own(&mut plant, tls_port);
     verify_replay_and_prune(&mut plant);
+    let before = plant.cluster.wait_flow("readings", "a status", |_| true).unwrap();
     restore_and_adopt(&mut plant);
+    replay_a_rest(&mut plant, &before);
 }

@@ -17,7 +17,7 @@ use quorate_tests::binary;
 use crate::operator::Running;
 use crate::{
     Scenario, access, archive_tour, flow_tour, front_door, http_publish, machine, programs, publisher_tour,
-    recovery, runs_by_default, setup, sources, systemd, tour,
+    recovery, runs_by_default, setup, sites, sources, systemd, tour,
 };
 
 const SCENARIOS: &[&Scenario] = &[
@@ -47,6 +47,7 @@ const SCENARIOS: &[&Scenario] = &[
     &recovery::DOWNLOAD,
     &recovery::SET_ASIDE,
     &setup::TOKEN,
+    &sites::TOUR,
     &systemd::BALANCERS,
     &systemd::CLUSTER,
     &systemd::LOOKUP,

@@ -24,6 +24,7 @@ mod programs;
 mod publisher_tour;
 mod recovery;
 mod setup;
+mod sites;
 mod sources;
 mod systemd;
 mod tour;
@@ -37,7 +38,7 @@ struct Scenario {
     commands: &'static [&'static str],
 }
 
-const SCENARIOS: [&Scenario; 14] = [
+const SCENARIOS: [&Scenario; 15] = [
     &access::ACCESS,
     &clients::CLIENTS,
     &clients::LOAD,
@@ -52,6 +53,7 @@ const SCENARIOS: [&Scenario; 14] = [
     &recovery::BACKUP,
     &recovery::RESCUE,
     &setup::SETUP,
+    &sites::SITES,
 ];
 
 impl Scenario {

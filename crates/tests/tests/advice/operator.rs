@@ -13,7 +13,8 @@ use crate::command::Command;
 use crate::sources::{self, Advice, VALUE};
 
 /// Commands that do not use the admin API.
-const WITHOUT_ADMIN: [&str; 19] = [
+const WITHOUT_ADMIN: [&str; 20] = [
+    "arbiter",
     "bench",
     "cert",
     "completions",
@@ -36,7 +37,7 @@ const WITHOUT_ADMIN: [&str; 19] = [
 ];
 
 /// Commands that ask for confirmation.
-const ASKING: [&str; 12] = [
+const ASKING: [&str; 16] = [
     "cluster limits",
     "cluster remove",
     "cluster replace",
@@ -48,6 +49,10 @@ const ASKING: [&str; 12] = [
     "retained delete",
     "role remove",
     "sessions purge",
+    "site leave",
+    "site promote",
+    "site rejoin",
+    "site switch",
     "user remove",
 ];
 
@@ -69,6 +74,11 @@ impl Operator {
             advised: untried.iter().map(|advice| advice.command.clone()).collect(),
             untried,
         }
+    }
+
+    /// Talks to another cluster's first node from now on.
+    pub fn turn_to(&mut self, cluster: &Cluster) {
+        self.admin = format!("http://{}", cluster.node(0).admin);
     }
 
     /// The advised commands of this name, except mentions and hints with values still to be filled in.

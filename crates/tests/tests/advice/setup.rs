@@ -95,6 +95,7 @@ fn nodes_are_prepared_checked_and_started() {
     cluster.stop(0).unwrap();
     assert_accepts_clients(operator.start("serve --config n1/quorate.toml"), port);
     for (number, command) in operator.advised("dev").into_iter().chain(["dev".into()]).enumerate() {
+        let port = if command.has("--sites") { crate::sites::dev_port() } else { port };
         let command = command.with("--mqtt-port", port).with("--admin-port", port + 4);
         assert_accepts_clients(operator.start(command.with("--dir", format!("dev-{number}"))), port);
     }
