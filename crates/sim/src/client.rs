@@ -891,7 +891,8 @@ fn normal_disconnect() -> Disconnect {
     }
 }
 
-fn ack(packet_id: PacketId) -> Ack {
+/// A successful answer.
+pub fn ack(packet_id: PacketId) -> Ack {
     Ack { packet_id, reason: ReasonCode::SUCCESS, reason_string: None, user_properties: Vec::new() }
 }
 

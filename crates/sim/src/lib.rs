@@ -19,5 +19,6 @@ mod oracle;
 mod payload;
 mod random;
 pub mod runner;
+mod sites;
 mod workload;
 mod world;

@@ -16,6 +16,7 @@ Usage: quorate-sim [OPTIONS]
 
   --seeds N        run N seeds (default 100), the first five of them twice
   --start S        first seed of a series (default 1)
+  --sites          run only worlds of two sites; otherwise every 16th seed has one
   --seconds T      run as many seeds as fit in T seconds
   --seed S         replay one seed with its trace on standard output
   --quiet          without the trace
@@ -47,6 +48,7 @@ struct Arguments {
     ledger: bool,
     marks: bool,
     prove: bool,
+    sites: bool,
 }
 
 fn main() -> ExitCode {
@@ -85,6 +87,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
             "--ledger" => arguments.ledger = true,
             "--marks" => arguments.marks = true,
             "--list-mutants" => arguments.list_mutants = true,
+            "--sites" => arguments.sites = true,
             "--prove" => arguments.prove = true,
             other => return Err(format!("what is {other}?")),
         }
@@ -126,7 +129,7 @@ fn run(arguments: &Arguments) -> Result<bool, UnknownMutant> {
         return Ok(outcome.broken.is_empty());
     }
     let series = Series {
-        start: arguments.start.unwrap_or(1),
+        start: arguments.start.unwrap_or(1) + if arguments.sites { runner::SITES_FROM } else { 0 },
         count: arguments.seeds.or(if arguments.seconds.is_some() { None } else { Some(100) }),
         time: arguments.seconds.map(Duration::from_secs),
         jobs: usize::try_from(arguments.jobs.unwrap_or(2)).unwrap_or(2).max(1),
@@ -141,7 +144,11 @@ fn run(arguments: &Arguments) -> Result<bool, UnknownMutant> {
     if arguments.marks {
         show_marks(&report);
     }
-    let missing = if mutant.is_none() { report.missing_marks() } else { Vec::new() };
+    let missing = if mutant.is_none() && series.start < runner::SITES_FROM {
+        report.missing_marks()
+    } else {
+        Vec::new()
+    };
     if !missing.is_empty() {
         println!("never reached in {} seeds: {}", report.seeds, missing.join(", "));
     }

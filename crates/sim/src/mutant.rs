@@ -73,10 +73,18 @@ pub enum Mutant {
     DamagedKeepsIdentity,
     /// A change of the definitions is answered as soon as the answering node has it.
     RevocationUnawaited,
+    /// A standby proposes entries without waiting for the groups whose commands they take.
+    GateSkipped,
+    /// The arbiter does not store a new term.
+    TermNotDurable,
+    /// A promotion does not wait for the arbiter's last lease to end.
+    PromotionTooEarly,
+    /// A standby takes entries although some before them are missing.
+    GapAccepted,
 }
 
 /// All of them, with the name on the command line and what they do.
-pub const ALL: [(Mutant, &str, &str); 32] = [
+pub const ALL: [(Mutant, &str, &str); 36] = [
     (Mutant::AckBeforeFsync, "ack-before-fsync", "the log is reported durable before its sync"),
     (Mutant::VoteNotPersisted, "vote-not-persisted", "votes and terms are not written to the log"),
     (
@@ -173,6 +181,10 @@ pub const ALL: [(Mutant, &str, &str); 32] = [
         "a node whose state was damaged goes on under its old identity",
     ),
     (Mutant::RevocationUnawaited, "revocation-unawaited", "a revocation does not wait for the other nodes"),
+    (Mutant::GateSkipped, "gate-skipped", "a standby's groups do not wait for each other's commands"),
+    (Mutant::TermNotDurable, "term-not-durable", "the arbiter forgets the site term in a crash"),
+    (Mutant::PromotionTooEarly, "promotion-too-early", "a promotion does not wait for the last lease to end"),
+    (Mutant::GapAccepted, "gap-accepted", "a standby takes entries although some before them are missing"),
 ];
 
 impl Mutant {
@@ -189,6 +201,14 @@ impl Mutant {
             Mutant::SubscribeUnmarked => features.stalls && features.retained,
             _ => true,
         }
+    }
+
+    /// Whether only a world of two sites can show it.
+    pub fn needs_sites(self) -> bool {
+        matches!(
+            self,
+            Mutant::GateSkipped | Mutant::TermNotDurable | Mutant::PromotionTooEarly | Mutant::GapAccepted
+        )
     }
 
     /// Its name on the command line.

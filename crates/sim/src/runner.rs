@@ -14,10 +14,17 @@ use crate::invariants;
 use crate::marks::{Marks, SEEDS_FOR_ALL};
 use crate::mutant::{ALL, Mutant};
 use crate::random::Random;
+use crate::sites::Sites;
 use crate::world::World;
 
 /// Seeds at the start of a series that run twice.
 const RUN_TWICE: u64 = 5;
+
+/// Every so many seeds run a world of two sites after their cluster. That keeps those worlds below a tenth of a series' time.
+const SITES_EVERY: u64 = 16;
+
+/// Seeds from here on run only a world of two sites.
+pub const SITES_FROM: u64 = 1_000_000_000_000;
 
 /// What to run.
 #[derive(Clone, Debug)]
@@ -89,6 +96,23 @@ pub fn current_seed() -> Option<(u64, Option<&'static str>)> {
 
 fn run(seed: u64, mutant: Option<Mutant>, trace: bool) -> Outcome {
     CURRENT.set(Some((seed, mutant)));
+    let is_sites_only = seed >= SITES_FROM || mutant.is_some_and(Mutant::needs_sites);
+    let mut outcome = if is_sites_only {
+        Outcome { seed, broken: Vec::new(), trace_hash: 0, events: 0, marks: Marks::default() }
+    } else {
+        run_cluster(seed, mutant, trace)
+    };
+    if is_sites_only || (mutant.is_none() && seed.is_multiple_of(SITES_EVERY)) {
+        let verdict = Sites::new(seed, mutant, trace).run();
+        outcome.broken.extend(verdict.broken.map(|(promise, seen)| (promise.to_owned(), seen)));
+        outcome.trace_hash ^= verdict.trace_hash;
+        outcome.events += verdict.events;
+    }
+    CURRENT.set(None);
+    outcome
+}
+
+fn run_cluster(seed: u64, mutant: Option<Mutant>, trace: bool) -> Outcome {
     let (mut history, stuck) = World::new(seed, mutant, trace).run();
     let mut marks = std::mem::take(&mut history.marks);
     marks.read(&history);
@@ -104,7 +128,6 @@ fn run(seed: u64, mutant: Option<Mutant>, trace: bool) -> Outcome {
     if let Some(stuck) = stuck {
         broken.push(("liveness".to_owned(), format!("{}: {}", stuck.promise, stuck.seen)));
     }
-    CURRENT.set(None);
     Outcome { seed, broken, trace_hash: history.trace_hash(), events: history.entries.len(), marks }
 }
 

@@ -39,6 +39,7 @@ use backups::Backup;
 use connections::Pipe;
 use faults::Fault;
 use process::Host;
+pub use process::first_record;
 use revocations::Revocations;
 use shell::Transfer;
 
@@ -109,10 +110,10 @@ enum Occurrence {
 }
 
 /// What all nodes agree on.
-struct Settings {
-    cluster: ClusterConfig,
-    partition: PartitionConfig,
-    client: Arc<ClientConfig>,
+pub struct Settings {
+    pub cluster: ClusterConfig,
+    pub partition: PartitionConfig,
+    pub client: Arc<ClientConfig>,
 }
 
 /// Where a run is.
@@ -173,7 +174,7 @@ impl World {
         workload::tables(&mut history);
         history.push(Duration::ZERO, Event::Note(format!("{features:?}")));
         let clients = workload::clients(&features, &mut history, &mut random);
-        let founders: Vec<NodeRecord> = (0..features.nodes).map(process::first_record).collect();
+        let founders: Vec<NodeRecord> = (0..features.nodes).map(first_record).collect();
         let all = features.nodes + features.added;
         let hosts = (0..all).map(|place| Host::new(place, &features, &mut random)).collect();
         let network = Network::new(all, features.delay_max);
@@ -189,7 +190,7 @@ impl World {
             last_conn: 0,
             history,
             random,
-            settings: Settings::new(&features),
+            settings: Settings::new(features.partitions),
             features,
             mutant,
             phase: Phase::Faults,
@@ -448,13 +449,9 @@ impl World {
 }
 
 impl Settings {
-    fn new(features: &Features) -> Settings {
-        let cluster = ClusterConfig {
-            cluster_id: [7; 16],
-            name: text("simulated"),
-            partitions: features.partitions,
-            replication: 3,
-        };
+    pub fn new(partitions: u32) -> Settings {
+        let cluster =
+            ClusterConfig { cluster_id: [7; 16], name: text("simulated"), partitions, replication: 3 };
         let partition =
             PartitionConfig { session_expiry_max_s: u32::MAX, ..PartitionConfig::new(GroupId(1)) };
         let client = ClientConfig {
@@ -464,7 +461,7 @@ impl Settings {
             direct_queue_messages_max: 10_000,
             direct_queue_bytes_max: 16 * 1024 * 1024,
             subscriptions_max: partition.subscriptions_per_session_max,
-            partitions: features.partitions,
+            partitions,
             anonymous_allowed: true,
             refers: false,
         };

@@ -227,7 +227,7 @@ struct Recovered {
 }
 
 /// A node as all the first nodes know it alike.
-pub(super) fn first_record(place: usize) -> NodeRecord {
+pub fn first_record(place: usize) -> NodeRecord {
     NodeRecord {
         id: NodeId(place as u64 + 1),
         name: text(&format!("n{}", place + 1)),
