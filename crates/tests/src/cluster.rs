@@ -45,7 +45,7 @@ impl Node {
 
 /// A running cluster.
 pub struct Cluster {
-    dev: Child,
+    dev: Option<Child>,
     restarted: Vec<Child>,
     /// Process ids that are known to have ended: another process may have one of them by now.
     ended: BTreeSet<u32>,
@@ -103,7 +103,7 @@ impl Cluster {
         let mut line = String::new();
         BufReader::new(stdout).read_line(&mut line)?;
         let mut cluster =
-            Cluster { dev, restarted: Vec::new(), ended: BTreeSet::new(), nodes: Vec::new(), dir };
+            Cluster { dev: Some(dev), restarted: Vec::new(), ended: BTreeSet::new(), nodes: Vec::new(), dir };
         let ready: serde_json::Value =
             serde_json::from_str(&line).with_context(|| format!("first line of dev: {line:?}"))?;
         for node in
@@ -125,6 +125,13 @@ impl Cluster {
         ensure!(cluster.nodes.len() == count, "{count} nodes asked for, got {}", cluster.nodes.len());
         cluster.wait_settled()?;
         Ok(cluster)
+    }
+
+    /// A cluster whose nodes do not run yet. The caller writes their configurations into `dir`.
+    pub(crate) fn unstarted(dir: PathBuf, nodes: Vec<Node>) -> Result<Cluster> {
+        std::fs::File::create(dir.with_extension("log"))?;
+        let ended = nodes.iter().map(|node| node.pid).collect();
+        Ok(Cluster { dev: None, restarted: Vec::new(), ended, nodes, dir })
     }
 
     /// Waits until every node is ready and leadership is spread evenly. A node that started late is handed its groups after it
@@ -525,7 +532,7 @@ impl Drop for Cluster {
             let _ =
                 Command::new("kill").args(["-KILL", &node.pid.to_string()]).stderr(Stdio::null()).status();
         }
-        for child in self.restarted.iter_mut().chain([&mut self.dev]) {
+        for child in self.restarted.iter_mut().chain(&mut self.dev) {
             let _ = child.kill();
             let _ = child.wait();
         }

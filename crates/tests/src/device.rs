@@ -42,6 +42,7 @@ struct Shared {
     open: usize,
     refused: Vec<ReasonCode>,
     received: Vec<Publish>,
+    connections: usize,
     is_ready: bool,
     is_dropped: bool,
 }
@@ -160,6 +161,11 @@ impl Device {
         Ok(())
     }
 
+    /// How many of its connections were accepted.
+    pub fn connections(&self) -> usize {
+        lock(&self.shared).connections
+    }
+
     /// How many messages have arrived.
     pub fn count(&self) -> usize {
         lock(&self.shared).received.len()
@@ -246,6 +252,7 @@ impl Session {
                     .receive_max
                     .map_or(WINDOW_MAX, |most| most.get().min(WINDOW_MAX))
                     .into();
+                shared.connections += 1;
                 shared.is_ready = self.subscribe.is_none();
                 answers.extend(self.subscribe.clone().map(Packet::Subscribe));
                 answers.extend(self.inflight.iter().map(|(_, packet)| packet.clone()));

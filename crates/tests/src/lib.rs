@@ -3,7 +3,8 @@
 //! Owns: starting, killing and restarting nodes ([`Cluster`]), one node with a configuration of its own ([`Serve`]); faults of
 //! the machine under it ([`fault`]); clients of a library ([`client`], [`load`]) and by hand
 //! ([`raw`]); users and logins ([`access`], [`credentials`]); the judgement over a load ([`audit`]); databases
-//! for flows ([`flows`]), and brokers and clients for bridges ([`mosquitto`], [`device`]). The tests are in `tests/`.
+//! for flows ([`flows`]), and brokers and clients for bridges ([`mosquitto`], [`device`]); two clusters with their arbiter
+//! ([`sites`]). The tests are in `tests/`.
 //! Does not: look into the broker; it sees processes, sockets, files and the admin API.
 //! Limits: every wait has a deadline and waits for a condition.
 
@@ -28,6 +29,7 @@ pub mod publisher;
 pub mod raw;
 pub mod relay;
 mod serve;
+pub mod sites;
 
 pub use binary::binary;
 pub use cluster::{Cluster, Node};

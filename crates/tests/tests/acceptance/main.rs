@@ -1,7 +1,7 @@
 //! The long acceptance suite: promises of the contract on real processes, minutes each.
 //!
 //! Run it by `cargo test --release -p quorate-tests --test acceptance -- --ignored --test-threads 1 --nocapture`. Each test
-//! prints one line with its figures at its end. See: CONTRIBUTING.md.
+//! prints one line with its figures at its end. The short forms of `sites` are not ignored, and run in CI. See: CONTRIBUTING.md.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::cast_possible_truncation)]
 
 mod addresses;
@@ -29,6 +29,7 @@ mod retained;
 mod revocation;
 mod rolling;
 mod shares;
+mod sites;
 mod slow;
 mod soak;
 mod storm;

@@ -15,7 +15,7 @@ use quorate_tests::{Cluster, binary, wait_for};
 use crate::rolling::{CLIENTS, Crowd, Rolling, assert_calm, obey, verify_in_background};
 
 /// Builds the previous release, when its commit is known here.
-fn previous_release() -> Option<PathBuf> {
+pub(crate) fn previous_release() -> Option<PathBuf> {
     if let Some(named) = std::env::var_os("QUORATE_PREVIOUS") {
         return Some(PathBuf::from(named));
     }
