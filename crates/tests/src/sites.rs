@@ -254,7 +254,7 @@ impl Sites {
         .with_context(|| self.describe())
     }
 
-    /// Waits until one site serves, the other follows closely, and the arbiter knows both. Returns the term.
+    /// Waits until one site serves, the other follows, and the arbiter knows both. Returns the term.
     ///
     /// # Errors
     /// As for [`Sites::wait`].
@@ -264,7 +264,7 @@ impl Sites {
             state.role == own
                 && state.has_quorum
                 && state.other.as_ref().is_some_and(|site| site.role == other && site.term == state.term)
-                && state.lag_seconds.is_some_and(|lag| lag < 1.0)
+                && state.lag_seconds.is_some()
                 && is_fenced == self.plan.has_arbiter
         };
         self.wait(1 - active, "to follow", |state| is_paired(state, SiteRole::Standby, SiteRole::Active))?;

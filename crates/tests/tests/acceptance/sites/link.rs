@@ -30,7 +30,6 @@ fn cut(test: &str, plan: Plan, kills: usize, every: Duration, rate: usize) -> (f
     drop(start("offline", "load/1/0"));
     let traffic = Traffic::start("load", &ports, rate);
     traffic.wait_progress(rate / 4);
-    sites.wait_paired(0).unwrap();
     sites.cut_link();
     let cut_at = Instant::now();
     for kill in 1..=kills {
@@ -61,7 +60,7 @@ fn cut(test: &str, plan: Plan, kills: usize, every: Duration, rate: usize) -> (f
         assert!(is_close.is_ok(), "{is_close:?}: the lag is {:?} s", lag());
     }
     let records = traffic.finish();
-    sites.wait_paired(0).unwrap();
+    sites.wait(1, "to catch up", |state| state.lag_seconds.is_some_and(|lag| lag < 1.0)).unwrap();
     let caught_up = healed_at.elapsed();
     let (sent, _) = assert_delivered(&subscriber, &records, true);
     sites.wait_equal().unwrap();

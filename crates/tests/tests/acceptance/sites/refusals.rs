@@ -74,6 +74,16 @@ fn arbiter_that_lost_its_file_fences_nothing_and_says_so() {
     assert_eq!(retained(&sites, 0), "of east");
 }
 
+#[test]
+fn standby_that_was_given_up_is_not_promoted_on_the_arbiters_vote() {
+    let sites = Sites::start("given_up", SINGLE).unwrap();
+    assert_refused(&sites, 0, "site leave --yes", "stop it for good, then add --standby-is-gone");
+    sites.run(0, "site leave --yes --standby-is-gone").unwrap();
+    sites.wait(1, "to know that nothing fences", |state| !state.is_fencing).unwrap();
+    assert_refused(&sites, 1, "site promote --yes", "no arbiter fences the other site");
+    retain(&sites, 0, "of east");
+}
+
 /// Both sites give the advice, and east is unharmed.
 fn expect_refusal(sites: &Sites, advice: &str) {
     let advises = |state: &SiteState| state.problems.iter().any(|problem| problem.contains(advice));
