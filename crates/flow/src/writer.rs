@@ -10,6 +10,7 @@
 mod adopt;
 mod dead;
 mod rows;
+mod session;
 
 pub use adopt::{Cut, adopt, shared};
 pub use dead::{Retried, Retry, retry_dead};
@@ -21,17 +22,7 @@ use crate::map::Mapping;
 use crate::message::Message;
 use crate::position::{History, Position};
 use rows::Fate;
-
-/// The flow's session, as the connection that holds it knows it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Session {
-    /// The cluster's history.
-    pub history: History,
-    /// The session's home partition.
-    pub partition: u32,
-    /// The connection's epoch.
-    pub epoch: u64,
-}
+pub use session::Session;
 
 /// What one commit has settled.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]

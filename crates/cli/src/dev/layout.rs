@@ -12,7 +12,6 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, anyhow};
 use serde::Deserialize;
 
-use super::sites::{self, SitePlan};
 use crate::limits::DEV_NODES_MAX;
 
 /// MQTT port when none is given; only then do the WebSocket ports start at [`WEBSOCKET_PORT`].
@@ -29,6 +28,21 @@ pub const LOG_FILE: &str = "quorate.log";
 pub const DATA_DIR: &str = "data";
 /// Name of the file with the key for stored passwords, which all nodes share.
 pub const KEY_FILE: &str = "secrets.key";
+/// Of two new sites, the one whose name sorts first begins.
+pub const SITES: [&str; 2] = ["east", "west"];
+/// The arbiter's name and directory.
+pub const ARBITER: &str = "arbiter";
+
+/// A node's part in a site.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct SitePlan {
+    /// One of [`SITES`].
+    pub name: &'static str,
+    /// `site.bind`.
+    pub bind: SocketAddr,
+    /// `site.arbiter`.
+    pub arbiter: SocketAddr,
+}
 /// Partitions of a development cluster.
 const PARTITIONS: u16 = 16;
 
@@ -176,7 +190,7 @@ pub fn config_text(plans: &[NodePlan], node: &NodePlan) -> String {
         }
         text.push_str(&format!("]\npartitions = {PARTITIONS}\n"));
     }
-    text.extend(node.site.as_ref().map(|site| sites::config_text(plans, site)));
+    text.extend(node.site.as_ref().map(|site| site_text(plans, site)));
     text.push_str(&format!("\n[secrets]\nkey_file = \"../{KEY_FILE}\"\n"));
     text.push_str("\n[log]\nformat = \"text\"\n");
     text
@@ -248,7 +262,7 @@ fn check_existing(file: &Path, plan: &NodePlan) -> anyhow::Result<()> {
 /// Removes what an earlier run made in `dir`: the node directories and the certificates, nothing else.
 pub fn remove(dir: &Path) -> anyhow::Result<()> {
     let mut paths = node_dirs(dir)?;
-    paths.extend(["tls", sites::ARBITER].into_iter().chain(sites::NAMES).map(|name| dir.join(name)));
+    paths.extend(["tls", ARBITER].into_iter().chain(SITES).map(|name| dir.join(name)));
     for path in paths.into_iter().filter(|path| path.exists()) {
         fs::remove_dir_all(&path).with_context(|| format!("remove {}", path.display()))?;
     }
@@ -269,6 +283,18 @@ fn node_dirs(dir: &Path) -> anyhow::Result<Vec<PathBuf>> {
         }
     }
     Ok(paths)
+}
+
+/// The section `[site]` of a node.
+fn site_text(plans: &[NodePlan], own: &SitePlan) -> String {
+    let others = plans.iter().filter_map(|plan| plan.site.as_ref()).filter(|site| site.name != own.name);
+    let peers: Vec<String> = others.map(|site| format!("\"{}\"", site.bind)).collect();
+    let other = SITES.into_iter().find(|name| *name != own.name).unwrap_or_default();
+    let SitePlan { name, bind, arbiter } = own;
+    format!(
+        "\n[site]\nname = \"{name}\"\nbind = \"{bind}\"\npeers = [{}]\narbiter = \"{arbiter}\"\nca_file = \"../../{other}/tls/ca.pem\"\n",
+        peers.join(", ")
+    )
 }
 
 #[cfg(test)]

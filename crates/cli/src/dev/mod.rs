@@ -161,7 +161,7 @@ fn start_arbiter(args: &DevArgs, bind: SocketAddr) -> Outcome<Child> {
     let mut child = command.spawn().context("start the arbiter")?;
     let log = args.dir.join("arbiter.log");
     let log = (!args.json).then(|| File::create(&log).with_context(|| format!("create {}", log.display())));
-    logs::forward(sites::ARBITER, child.stderr.take(), log.transpose()?);
+    logs::forward(layout::ARBITER, child.stderr.take(), log.transpose()?);
     Ok(child)
 }
 

@@ -1,6 +1,6 @@
 //! `quorate dev --sites 2`: two development clusters and their arbiter.
 //!
-//! Owns: their names, ports and `[site]` sections, and the arbiter's command line.
+//! Owns: their ports and certificates, and the arbiter's command line.
 //! Invariants: each site has an authority of its own, as real ones may; the first site becomes the active one.
 
 use std::ffi::OsString;
@@ -10,13 +10,9 @@ use std::path::Path;
 
 use anyhow::Context;
 
-use super::layout::{self, KEY_FILE, NodePlan};
+use super::layout::{self, ARBITER, KEY_FILE, NodePlan, SITES, SitePlan};
 use super::{cert, secure};
 
-/// Of two new sites, the one whose name sorts first begins.
-pub const NAMES: [&str; 2] = ["east", "west"];
-/// The arbiter's name and directory.
-pub const ARBITER: &str = "arbiter";
 /// The second site's ports are this far above the first one's.
 const WEST_ABOVE_EAST: u16 = 10;
 /// A node listens for the other site this far above its peer port.
@@ -24,23 +20,12 @@ const SITE_ABOVE_PEER: u16 = 1000;
 /// The arbiter listens this far above the first peer port.
 const ARBITER_ABOVE_PEER: u16 = 2000;
 
-/// A node's part in a site.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct SitePlan {
-    /// One of [`NAMES`].
-    pub name: &'static str,
-    /// `site.bind`.
-    pub bind: SocketAddr,
-    /// `site.arbiter`.
-    pub arbiter: SocketAddr,
-}
-
 /// The nodes of both sites, or the reason why there are none.
 pub fn plan(nodes: u16, mqtt_port: u16, admin_port: u16) -> Result<Vec<NodePlan>, String> {
     let too_high = || "a port of the sites is above 65535; choose lower first ports".to_owned();
     let above = |port: u16, by: u16| port.checked_add(by).ok_or_else(too_high);
     let (mut plans, mut arbiter) = (Vec::new(), None);
-    for (name, by) in NAMES.into_iter().zip([0, WEST_ABOVE_EAST]) {
+    for (name, by) in SITES.into_iter().zip([0, WEST_ABOVE_EAST]) {
         // A site of one node has a certificate and a peer port too.
         let site =
             layout::plan(if nodes == 1 { 2 } else { nodes }, above(mqtt_port, by)?, above(admin_port, by)?)?;
@@ -55,24 +40,12 @@ pub fn plan(nodes: u16, mqtt_port: u16, admin_port: u16) -> Result<Vec<NodePlan>
     layout::distinct(plans)
 }
 
-/// The section `[site]` of a node.
-pub fn config_text(plans: &[NodePlan], own: &SitePlan) -> String {
-    let others = plans.iter().filter_map(|plan| plan.site.as_ref()).filter(|site| site.name != own.name);
-    let peers: Vec<String> = others.map(|site| format!("\"{}\"", site.bind)).collect();
-    let other = NAMES.into_iter().find(|name| *name != own.name).unwrap_or_default();
-    let SitePlan { name, bind, arbiter } = own;
-    format!(
-        "\n[site]\nname = \"{name}\"\nbind = \"{bind}\"\npeers = [{}]\narbiter = \"{arbiter}\"\nca_file = \"../../{other}/tls/ca.pem\"\n",
-        peers.join(", ")
-    )
-}
-
 /// Makes the certificates and the key that are missing.
 pub fn ensure_secrets(dir: &Path, plans: &[NodePlan]) -> anyhow::Result<()> {
     secure::ensure_key(&dir.join(KEY_FILE))?;
-    for name in NAMES {
+    for name in SITES {
         let nodes = plans.iter().filter(|plan| plan.site_name() == Some(name)).map(|plan| plan.name.clone());
-        let names: Vec<String> = nodes.chain((name == NAMES[0]).then(|| ARBITER.to_owned())).collect();
+        let names: Vec<String> = nodes.chain((name == SITES[0]).then(|| ARBITER.to_owned())).collect();
         cert::ensure(&dir.join(name).join("tls"), &names)?;
         let key = dir.join(name).join(KEY_FILE);
         fs::copy(dir.join(KEY_FILE), &key).with_context(|| format!("write {}", key.display()))?;
@@ -82,7 +55,7 @@ pub fn ensure_secrets(dir: &Path, plans: &[NodePlan]) -> anyhow::Result<()> {
 
 /// The arguments that start the arbiter.
 pub fn arbiter_arguments(dir: &Path, bind: SocketAddr) -> Vec<OsString> {
-    let [east, west] = NAMES.map(|name| dir.join(name).join("tls"));
+    let [east, west] = SITES.map(|name| dir.join(name).join("tls"));
     let files = [
         ("--data-dir", dir.join(ARBITER)),
         ("--ca-file", east.join("ca.pem")),

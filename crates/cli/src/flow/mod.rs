@@ -102,7 +102,10 @@ async fn act(action: Action) -> Outcome {
         Action::Resume(args) => pause::resume(args).await,
         Action::Adopt(args) => adopt::run(args).await,
         Action::Dead(args) => dead::run(args).await,
-        Action::Replay(args) => replay::run(*args).await,
+        Action::Replay(args) => match &args.rest {
+            Some(file) => replay::rest::run(&args, file).await,
+            None => replay::run(*args).await,
+        },
         Action::Verify(args) => upkeep::verify(args).await,
         Action::Prune(args) => upkeep::prune(args).await,
         Action::Remove(args) => remove::run(args).await,

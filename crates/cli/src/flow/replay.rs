@@ -4,7 +4,7 @@
 //! Invariants: the same flags name the same replay, which continues where it was; a damaged object is passed over only on request, and
 //! is then counted.
 
-mod rest;
+pub mod rest;
 mod topics;
 
 use std::num::NonZeroU32;
@@ -48,7 +48,7 @@ pub struct ReplayArgs {
     name: Option<String>,
     /// Take the messages from this file of `quorate site rejoin`, not from the archive. Without a flow, add --into topics
     #[arg(long, value_name = "FILE", conflicts_with_all = ["from", "to", "history", "label", "skip_damaged"])]
-    rest: Option<PathBuf>,
+    pub rest: Option<PathBuf>,
     #[command(flatten)]
     span: SpanArgs,
     /// Only messages whose topic matches; may be repeated
@@ -104,12 +104,8 @@ struct Replay<'a> {
     due: Instant,
 }
 
-/// Runs the command.
+/// Replays from the flow's archive.
 pub async fn run(args: ReplayArgs) -> Outcome {
-    if let Some(file) = &args.rest {
-        let (counts, is_table) = rest::run(&args, file).await?;
-        return output::show(args.admin.output, &counts, counts.told(is_table));
-    }
     let name = args.name.as_deref().unwrap_or_default();
     let (span, archived) = (args.span.span()?, Archived::open(&args.admin.admin, name).await?);
     let (table, whither) = match &args.into {

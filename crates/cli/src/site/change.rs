@@ -9,7 +9,7 @@ use quorate_api::site::{LeaveRequest, PromoteRequest, SiteRole, SiteState};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use super::{state, status};
+use super::status::{self, state};
 use crate::exit::{Failure, Outcome};
 use crate::http::{self, Method};
 use crate::limits::{SITE_CHANGE_WAIT_MAX, SITE_LOOK_EVERY};
@@ -72,10 +72,7 @@ pub async fn switch(args: SwitchArgs) -> Outcome {
     let mut has_begun = false;
     let after = wait(admin, |now| {
         has_begun |= now.role == SiteRole::Switching;
-        let is_handed_over = now
-            .other
-            .as_ref()
-            .is_some_and(|other| other.serves && other.term > before.term);
+        let is_handed_over = now.other.as_ref().is_some_and(|other| other.serves && other.term > before.term);
         is_handed_over || has_begun && now.role == SiteRole::Active
     })
     .await?;

@@ -1,6 +1,6 @@
 //! `quorate site`: the two sites of a cluster.
 //!
-//! Owns: the subcommands, and asking a node for its site. Does not: decide; the site refuses what is unsafe.
+//! Owns: the subcommands. Does not: decide; the site refuses what is unsafe.
 
 mod change;
 mod rejoin;
@@ -8,10 +8,8 @@ mod status;
 mod watch;
 
 use clap::{Args, Subcommand};
-use quorate_api::site::SiteState;
 
 use crate::exit::Outcome;
-use crate::http::{self, Method};
 use crate::operator::AdminArgs;
 
 /// Flags of `quorate site`.
@@ -40,15 +38,11 @@ enum SiteCommand {
 /// Runs the command.
 pub async fn run(args: SiteArgs) -> Outcome {
     match args.command {
-        SiteCommand::Status(args) => status::show(&args, &state(&args.admin).await?),
+        SiteCommand::Status(args) => status::show(&args, &status::state(&args.admin).await?),
         SiteCommand::Switch(args) => change::switch(args).await,
         SiteCommand::Promote(args) => change::promote(args).await,
         SiteCommand::Rejoin(args) => rejoin::run(args).await,
         SiteCommand::Leave(args) => change::leave(args).await,
         SiteCommand::Watch(args) => watch::run(args).await,
     }
-}
-
-async fn state(admin: &str) -> Outcome<SiteState> {
-    http::ask(Method::Get, admin, "/v1/site", None).await
 }

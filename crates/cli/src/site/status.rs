@@ -3,9 +3,15 @@
 use quorate_api::site::{ArbiterState, SiteRole, SiteState};
 
 use crate::exit::Outcome;
+use crate::http::{self, Method};
 use crate::operator::AdminArgs;
 use crate::output;
 use crate::table::{bytes, printable};
+
+/// Asks a node for its site.
+pub async fn state(admin: &str) -> Outcome<SiteState> {
+    http::ask(Method::Get, admin, "/v1/site", None).await
+}
 
 /// Prints a site's state as `--output` asks.
 pub fn show(args: &AdminArgs, state: &SiteState) -> Outcome {

@@ -13,7 +13,7 @@ use quorate_api::site::{SiteRole, SiteState};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::state;
+use super::status::state;
 use crate::duration;
 use crate::exit::Outcome;
 use crate::limits::{SITE_COMMAND_PAUSE, SITE_COMMAND_WAIT_MAX, SITE_LOOK_EVERY};

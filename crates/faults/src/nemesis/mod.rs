@@ -165,8 +165,8 @@ pub const NOT_INJECTED: [(&str, &str); 6] = [
     ("bad sectors", "the harness does not use the device mapper; strace fails system calls instead"),
     ("members added, removed and replaced under faults", "covered by an acceptance test with kills"),
     ("upgrade and downgrade", "needs a second binary in `QUORATE_OTHER_BIN`"),
-    ("a database killed or frozen, its answer lost", "Quorate has no database sinks"),
-    ("a site lost or cut off", "Quorate has no standby sites"),
+    ("a database killed or frozen, its answer lost", "covered by the acceptance tests of flows"),
+    ("a site lost or cut off", "covered by acceptance tests with two sites"),
 ];
 
 /// A node that is not this one.

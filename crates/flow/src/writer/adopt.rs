@@ -3,7 +3,7 @@
 //! Owns: the position at which the new history begins. Does not: decide to adopt; a test restore must never write into the real table.
 //! Invariants: what the old and the new history share and the table has is not written again; nothing else is skipped.
 
-use super::Session;
+use super::session::Session;
 use crate::database::{Database, Progress, Trouble};
 use crate::position::{History, Position};
 

@@ -240,6 +240,9 @@ impl Node {
         let (SitePeer::Node(id, _), Some(link)) = (from, self.site.links.get_mut(&from)) else { return };
         *link = Some((report.clone(), self.now));
         if self.misfit(id, &report).is_some() {
+            if let Some((theirs, _)) = report.standing.as_ref().filter(|_| self.partner() == Some(id)) {
+                self.note_given_up(theirs);
+            }
             return;
         }
         if self.partner() == Some(id) {

@@ -159,6 +159,7 @@ fn config_with_seed(record: NodeRecord, seed: u64) -> NodeConfig {
         listeners: vec![listener(&record)],
         seed,
         memory: MemoryShares::default(),
+        site: None,
         record,
     }
 }
@@ -337,7 +338,7 @@ impl World {
                     member.checkpoints.remove(&group);
                     later.push(Event::GroupRemoved(group));
                 }
-                Action::NewIncarnation => {
+                Action::NewIncarnation { .. } => {
                     let next = Incarnation(member.node.incarnation().0 + 1);
                     later.push(Event::Incarnation(next));
                 }

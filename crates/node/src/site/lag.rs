@@ -34,7 +34,8 @@ impl Lag {
 
     /// The standby's quorum is at `here`.
     pub(crate) fn reached(&mut self, here: Progress) {
-        while let Some((_, at)) = self.awaited.pop_front_if(|(position, _)| *position <= here.position) {
+        while let Some(&(_, at)) = self.awaited.front().filter(|(position, _)| *position <= here.position) {
+            self.awaited.pop_front();
             self.complete_at = self.complete_at.max(Some(at));
         }
         // After a break no report tells of the entries in between, but none of them is older than the last one here.

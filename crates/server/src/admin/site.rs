@@ -21,7 +21,8 @@ use crate::admin::state::AdminState;
 use crate::inbox::operations::OperationError;
 use crate::inbox::question::look;
 use crate::status::events::NodeEvent;
-use crate::status::metrics::{Text, catalog};
+use crate::status::metrics::Text;
+use crate::status::metrics::catalog::{self, Metric};
 
 const SEE_STATUS: &str = "`quorate site status` shows both sites";
 
@@ -90,29 +91,35 @@ pub async fn leave(
         .await
 }
 
-/// Writes the metrics of a site; none for a cluster that is no site.
+/// Writes the metrics of a site; they have no values in a cluster that is no site.
 pub async fn render(admin: &AdminState, text: &mut Text) {
-    let Ok(status) = status(admin, false).await else { return };
-    let state = described(admin, &status);
-    text.value(
-        &catalog::SITE_ACTIVE,
-        u64::from(matches!(state.role, SiteRole::Active | SiteRole::Switching)),
-    );
-    text.value(&catalog::SITE_FENCED, u64::from(state.role == SiteRole::Fenced));
-    text.value(&catalog::SITE_FILLING, u64::from(state.role == SiteRole::Filling));
-    text.value(&catalog::SITE_TERM, state.term);
-    text.value(&catalog::SITE_LINK_UP, u64::from(state.other.is_some()));
-    text.value(&catalog::SITE_LAG_BYTES, state.lag_bytes);
-    text.number(&catalog::SITE_LEASE, state.lease_seconds.unwrap_or_default());
-    text.value(&catalog::SITE_REFILLS, status.refills);
-    state.lag_seconds.into_iter().for_each(|lag| text.number(&catalog::SITE_LAG, lag));
-    status
-        .lower_term_met
-        .into_iter()
-        .for_each(|age| text.number(&catalog::SITE_LOWER_TERM_AGE, age.as_secs_f64()));
-    if state.arbiter != ArbiterState::None {
-        text.value(&catalog::SITE_ARBITER_UP, u64::from(state.arbiter == ArbiterState::Up));
-    }
+    let status = match admin.site_name {
+        Some(_) => status(admin, false).await.ok(),
+        None => None,
+    };
+    let site = status.map(|status| (described(admin, &status), status));
+    let mut write = |metric: &Metric, value: fn(&SiteState, &SiteStatus) -> Option<f64>| match site
+        .as_ref()
+        .and_then(|(state, status)| value(state, status))
+    {
+        Some(value) => text.number(metric, value),
+        None => text.head(metric),
+    };
+    write(&catalog::SITE_ACTIVE, |state, _| {
+        Some(matches!(state.role, SiteRole::Active | SiteRole::Switching).into())
+    });
+    write(&catalog::SITE_FENCED, |state, _| Some((state.role == SiteRole::Fenced).into()));
+    write(&catalog::SITE_FILLING, |state, _| Some((state.role == SiteRole::Filling).into()));
+    write(&catalog::SITE_TERM, |state, _| Some(state.term as f64));
+    write(&catalog::SITE_LINK_UP, |state, _| Some(state.other.is_some().into()));
+    write(&catalog::SITE_LAG, |state, _| state.lag_seconds);
+    write(&catalog::SITE_LAG_BYTES, |state, _| Some(state.lag_bytes as f64));
+    write(&catalog::SITE_LEASE, |state, _| Some(state.lease_seconds.unwrap_or_default()));
+    write(&catalog::SITE_ARBITER_UP, |state, _| {
+        (state.arbiter != ArbiterState::None).then(|| (state.arbiter == ArbiterState::Up).into())
+    });
+    write(&catalog::SITE_REFILLS, |_, status| Some(status.refills as f64));
+    write(&catalog::SITE_LOWER_TERM_AGE, |_, status| status.lower_term_met.map(|age| age.as_secs_f64()));
 }
 
 async fn status(admin: &AdminState, with_hash: bool) -> Result<SiteStatus, ApiError> {
@@ -224,7 +231,9 @@ fn advice(state: &SiteState, is_unleased: bool) -> Option<&'static str> {
         (SiteRole::Fenced, Some(SiteRole::Active)) => {
             "`quorate site rejoin --rest FILE` saves what only this site has, and follows"
         }
-        (SiteRole::Active, Some(SiteRole::Standby)) => "`quorate site switch` hands over without loss",
+        (SiteRole::Active, Some(SiteRole::Standby)) if state.partner.is_some() => {
+            "`quorate site switch` hands over without loss"
+        }
         (SiteRole::Active, Some(SiteRole::Fenced)) => {
             "run `quorate site rejoin --rest FILE` at the other site"
         }

@@ -21,6 +21,7 @@ use crate::exit::{Failure, Outcome};
 use crate::flow::{cluster, database};
 use crate::limits::REST_BATCH_BYTES;
 use crate::operator::agree;
+use crate::output;
 use crate::table::printable;
 
 /// The lines of a file that a replay takes.
@@ -33,8 +34,14 @@ struct Lines<'a> {
     history: Option<History>,
 }
 
+/// Replays from a file of `quorate site rejoin`.
+pub async fn run(args: &ReplayArgs, file: &Path) -> Outcome {
+    let (counts, is_table) = bring_in(args, file).await?;
+    output::show(args.admin.output, &counts, counts.told(is_table))
+}
+
 /// Returns the counts, and whether they are of a table.
-pub(super) async fn run(args: &ReplayArgs, file: &Path) -> Outcome<(Counts, bool)> {
+async fn bring_in(args: &ReplayArgs, file: &Path) -> Outcome<(Counts, bool)> {
     let admin = &args.admin.admin;
     let flow = match &args.name {
         Some(name) => Some((cluster::definition(admin, name).await?, cluster::status(admin, name).await?)),

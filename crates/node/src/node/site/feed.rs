@@ -182,7 +182,10 @@ impl Node {
         }
         let Some(there) = self.standby_has(group) else { return };
         let next = |site: &mut Feeds| {
-            site.held.get_mut(&group)?.pop_front_if(|(position, ..)| *position <= there.position)
+            site.held
+                .get_mut(&group)
+                .filter(|held| held.front().is_some_and(|(position, ..)| *position <= there.position))?
+                .pop_front()
         };
         while let Some((_, to, message)) = next(&mut self.site.feeds) {
             self.send(to, message);

@@ -169,7 +169,10 @@ impl Node {
         let Some((role, term)) = self.standing().map(|standing| (standing.role, standing.term)) else {
             return;
         };
-        let due: Vec<_> = self.site.lease.proving.extract_if(.., |_, (_, round)| *round <= proven).collect();
+        let (due, later): (BTreeMap<_, _>, _) = std::mem::take(&mut self.site.lease.proving)
+            .into_iter()
+            .partition(|(_, (_, round))| *round <= proven);
+        self.site.lease.proving = later;
         for (to, (ask, _)) in due {
             let is_voter = matches!(role, Role::Filling | Role::Standby | Role::Handed | Role::Fenced);
             let is_granted = is_voter && ask.term >= term;

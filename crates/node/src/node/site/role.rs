@@ -81,7 +81,9 @@ impl Node {
         // After a switch that was called off, clients must send again what was not taken.
         let must_leave =
             !self.connections.all.is_empty() && (!role.serves() || is_unleased || was_called_off);
-        if !self.renewing && (must_leave || role.serves() && self.incarnation <= floor) {
+        // Commands of clients that have left may still be unanswered, and must not come into a later reign.
+        let has_stepped_down = before.is_some_and(|before| before.serves()) && !role.serves();
+        if !self.renewing && (must_leave || has_stepped_down || role.serves() && self.incarnation <= floor) {
             self.give_up_incarnation();
         }
         if was_called_off {
@@ -107,6 +109,16 @@ impl Node {
             self.progress_of(CONTROL).is_some_and(|here| here.reign.start == Start::Unplanned);
         if has_taken_over && theirs.role.serves() && self.standing().is_some_and(is_lower) {
             self.site.steering.lower_term_at = Some(self.now);
+        }
+    }
+
+    /// An active site that has given this one up needs no lease, so the arbiter's vote no longer fences it.
+    pub(super) fn note_given_up(&mut self, theirs: &Standing) {
+        let is_given_up = theirs.role.serves() && theirs.partner.is_none() && self.leads.contains(&CONTROL);
+        if let Some(ours) =
+            self.standing().filter(|ours| is_given_up && ours.is_arbitrated && !ours.role.serves())
+        {
+            self.steer_to(SiteCommand::Arbitrate { term: ours.term, on: false });
         }
     }
 

@@ -30,7 +30,7 @@ pub enum Wish {
     Rejoin,
     /// Give the standby up.
     Leave {
-        /// The operator vouches that a standby which cannot be told will not be promoted.
+        /// The operator vouches that the standby will never be promoted.
         is_forced: bool,
     },
     /// Accept a cluster as the standby, before it is sent a cut.
@@ -190,11 +190,10 @@ impl Node {
     fn leave_standby(&self, ours: &Standing, is_forced: bool) -> Result<SiteCommand, String> {
         match (ours.role, &ours.partner) {
             (Role::Active, None) => Err("this site has no standby".to_owned()),
-            (Role::Active, Some(Partner { name, .. })) if !is_forced && self.other_now().is_none() => {
-                Err(format!(
-                    "{name} cannot be reached, and could still be promoted: if you are sure that it is gone, add --standby-is-gone"
-                ))
-            }
+            // A site without a standby needs no lease, and no message to the standby is certain to arrive.
+            (Role::Active, Some(Partner { name, .. })) if !is_forced => Err(format!(
+                "{name} could still be promoted, and nothing would fence this site: stop it for good, then add --standby-is-gone"
+            )),
             (Role::Active, Some(_)) => Ok(SiteCommand::Leave),
             _ => Err("this site is not active: leave at the active site".to_owned()),
         }

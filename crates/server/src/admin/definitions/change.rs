@@ -10,6 +10,7 @@ use std::sync::Arc;
 use axum::http::StatusCode;
 use quorate_api::definitions::{Applied, Change, Changed, Definition, DefinitionsChange, Problem};
 use quorate_node::node::Operation;
+use quorate_state::control::PASSIVE_SITE;
 use quorate_state::definitions::{CONFLICT, Proposal, Revision};
 use quorate_state::limits::{DEFINITION_CHANGE_BYTES_MAX, DEFINITION_EDITS_MAX};
 use tokio::time::Instant;
@@ -227,6 +228,9 @@ fn not_taken(error: OperationError, is_change: bool) -> ApiError {
     match error {
         OperationError::Refused(why) if why.ends_with("finalize it first") => {
             ApiError::conflict("change_refused", why, "upgrade all nodes, then: quorate cluster finalize")
+        }
+        OperationError::Refused(why) if why == PASSIVE_SITE => {
+            ApiError::conflict("change_refused", why, "`quorate site status` shows both sites")
         }
         OperationError::Refused(why) => {
             ApiError::conflict("change_refused", why, "`quorate status` shows the nodes and their versions")

@@ -35,8 +35,13 @@ fn accept(harness: &mut Harness) -> Vec<String> {
     let mut event = connected(true, SessionExpiry::Never, vec![]);
     if let ClientEvent::Connected { lineage, .. } = &mut event {
         let (ancestors, acknowledged) = (vec![(History(10), LogIndex(5))], Some(MessagePosition::default()));
-        *lineage =
-            Some(Box::new(Lineage { history: History(11), ancestors, acknowledged, note: text("left") }));
+        *lineage = Some(Box::new(Lineage {
+            history: History(11),
+            ancestors,
+            switched: 0,
+            acknowledged,
+            note: text("left"),
+        }));
     }
     harness.event(event);
     let [Packet::ConnAck(connack)] = &harness.received()[..] else { panic!("no CONNACK") };
