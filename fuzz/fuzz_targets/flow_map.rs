@@ -25,6 +25,7 @@ fn map(input: &[u8]) {
     let Some(flow) = flow else { return };
     let message = Message {
         position: None,
+        origin: None,
         topic: TopicName::new(Text::from_static("plant/7/temp")).unwrap(),
         qos: QoS::AtMostOnce,
         retain: false,

@@ -141,6 +141,8 @@ pub struct Ancestor {
     pub history: String,
     /// The last entry of the flow's partition that the next history has too.
     pub index: u64,
+    /// Only promotions of a site lead from it to the present history, and no restore.
+    pub switched: bool,
 }
 
 /// The messages that a flow has not written yet.

@@ -9,6 +9,7 @@ use std::ops::Range;
 use jiff::Timestamp;
 
 use crate::message::Message;
+use crate::origin::Origins;
 use crate::position::{History, Position};
 use crate::value::{Kind, Row};
 
@@ -43,7 +44,7 @@ impl Table {
 }
 
 /// A row of [`POSITION_TABLE`]: how far a flow has written one history.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Progress {
     /// The history.
     pub history: History,
@@ -55,6 +56,8 @@ pub struct Progress {
     pub position: Position,
     /// How many messages with a position have been written.
     pub messages: u64,
+    /// The last origins among them, and among those of the histories that promotions have ended.
+    pub origins: Origins,
 }
 
 /// A row of [`DEAD_TABLE`]: a message that could not become a row, whole, so that it can be tried again.

@@ -21,6 +21,7 @@ pub mod map;
 pub mod message;
 #[cfg(feature = "mssql")]
 pub mod mssql;
+pub mod origin;
 pub mod position;
 #[cfg(feature = "postgres")]
 pub mod postgres;

@@ -93,5 +93,6 @@ pub fn read(line: &[u8]) -> Result<Message, String> {
             _ => return Err("not exactly one payload".to_owned()),
         },
         received: line.time.parse().map_err(|_| "invalid time")?,
+        origin: None,
     })
 }

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use jiff::Timestamp;
 use quorate_codec::{Publish, PublishProperties, QoS, Text, TopicName};
 
+use crate::origin::Origin;
 use crate::position::Position;
 use crate::property::POSITION;
 
@@ -12,6 +13,8 @@ use crate::property::POSITION;
 pub struct Message {
     /// Its place in the log. A QoS 0 message has none.
     pub position: Option<Position>,
+    /// Set if another partition of a site has passed it on.
+    pub origin: Option<Origin>,
     /// Topic name.
     pub topic: TopicName,
     /// QoS of the delivery.
@@ -37,15 +40,20 @@ impl Message {
         let Publish { qos, retain, topic, properties, payload, .. } = publish;
         let (topic, qos) = (topic.ok_or("a message has no topic")?, qos.level());
         let mut all = properties.map(|properties| *properties).unwrap_or_default();
-        let (mut properties, mut position) = (std::mem::take(&mut all.user_properties), None);
+        let (mut properties, mut position, mut origin) =
+            (std::mem::take(&mut all.user_properties), None, None);
         if qos != QoS::AtMostOnce {
             let first = properties.first().filter(|(name, _)| name.as_str() == POSITION);
-            let read = first.and_then(|(_, value)| value.as_str().parse().ok());
-            position = Some(read.ok_or("a message has no position")?);
+            let mut words = first.into_iter().flat_map(|(_, value)| value.as_str().split(' '));
+            position =
+                Some(words.next().and_then(|word| word.parse().ok()).ok_or("a message has no position")?);
+            origin =
+                words.next().map(str::parse).transpose().map_err(|_| "a message has a malformed origin")?;
             properties.remove(0);
         }
         Ok(Message {
             position,
+            origin,
             topic,
             qos,
             retain,

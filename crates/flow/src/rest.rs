@@ -93,6 +93,7 @@ mod tests {
             more: None,
             payload: Bytes::from_static(b"{\"copy\":true}\n"),
             received: "2026-01-02T03:04:05.678Z".parse().unwrap(),
+            origin: None,
         };
         RestLine { history: History(1), partition: 3, publisher: 0, is_routed: true, is_copy: false, message }
     }

@@ -20,6 +20,7 @@ use crate::definition::TableFlow;
 use crate::limits::{DEAD_IN_A_ROW_MAX, MOVED_POSITIONS_MAX};
 use crate::map::Mapping;
 use crate::message::Message;
+use crate::origin::Origins;
 use crate::position::{History, Position};
 use rows::Fate;
 pub use session::Session;
@@ -178,7 +179,7 @@ impl<C: Connector> Writer<C> {
                 break Written { settled, repeated, ..Written::default() };
             }
             let messages: Vec<&Message> = fresh.iter().map(|(_, message)| *message).collect();
-            match self.prepare(&mut database, progress, &messages).await? {
+            match self.prepare(&mut database, &progress, &messages).await? {
                 Prepared::Shorten(count) => settled = fresh.get(count).map_or(settled, |(place, _)| *place),
                 Prepared::Moved if moves < MOVED_POSITIONS_MAX => {
                     moves += 1;
@@ -189,13 +190,14 @@ impl<C: Connector> Writer<C> {
                     return Err(Trouble::Passing(why.to_owned()).into());
                 }
                 Prepared::Ready { to, fates } => {
-                    let written = Written { settled, repeated, ..tally(&messages, &fates) };
+                    let written =
+                        tally(Written { settled, repeated, ..Written::default() }, &messages, &fates);
                     if let Err(trouble) = database.commit().await {
                         batch.retain(|message| message.position.is_some());
                         return Err(trouble.into());
                     }
                     self.dead_in_a_row = fates.iter().fold(self.dead_in_a_row, Fate::lengthen);
-                    (progress, self.confirmed) = (to, to.position);
+                    (self.confirmed, progress) = (to.position, to);
                     break written;
                 }
             }
@@ -209,7 +211,8 @@ impl<C: Connector> Writer<C> {
         let Session { history, partition, epoch } = self.session;
         let mut stored = database.progress().await?;
         if stored.is_empty() {
-            let first = Progress { history, partition, epoch, position: Position::START, messages: 0 };
+            let (position, origins) = (Position::START, Origins::default());
+            let first = Progress { history, partition, epoch, position, messages: 0, origins };
             database.add_progress(&first).await?;
             stored = database.progress().await?;
         }
@@ -217,7 +220,7 @@ impl<C: Connector> Writer<C> {
         if !has(history) && self.switched.iter().any(|cut| has(cut.history)) {
             stored.push(adopt(database, self.session, &self.switched).await?);
         }
-        let Some(progress) = stored.iter().find(|row| row.history == history).copied() else {
+        let Some(progress) = stored.iter().find(|row| row.history == history).cloned() else {
             let gone = || Trouble::Passing("the flow's position was deleted while it began".to_owned());
             return Err(Stop::OtherHistory {
                 stored: stored.first().ok_or_else(gone)?.history,
@@ -246,22 +249,29 @@ impl<C: Connector> Writer<C> {
     async fn prepare(
         &self,
         database: &mut C::Database,
-        from: Progress,
+        from: &Progress,
         messages: &[&Message],
     ) -> Result<Prepared, Trouble> {
-        let positions = messages.iter().filter_map(|message| message.position);
+        let is_repeated =
+            |message: &Message| message.origin.is_some_and(|origin| from.origins.covers(origin));
+        let new: Vec<&Message> = messages.iter().copied().filter(|message| !is_repeated(message)).collect();
         let to = Progress {
             epoch: self.session.epoch,
-            position: positions.clone().next_back().unwrap_or(from.position),
-            messages: from.messages + positions.count() as u64,
-            ..from
+            position: messages.iter().rev().find_map(|message| message.position).unwrap_or(from.position),
+            messages: from.messages + new.iter().filter(|message| message.position.is_some()).count() as u64,
+            origins: from.origins.iter().chain(new.iter().filter_map(|message| message.origin)).collect(),
+            ..*from
         };
         database.begin().await?;
         if !database.advance(from.position, &to).await? {
             database.rollback().await?;
             return Ok(Prepared::Moved);
         }
-        let fates = rows::write(database, &self.table, &self.mapping, messages, DEAD_IN_A_ROW_MAX).await?;
+        let mut of_new =
+            rows::write(database, &self.table, &self.mapping, &new, DEAD_IN_A_ROW_MAX).await?.into_iter();
+        let fates: Vec<Fate> = (messages.iter())
+            .map_while(|message| if is_repeated(message) { Some(Fate::Repeated) } else { of_new.next() })
+            .collect();
         let mut run = self.dead_in_a_row;
         let last = fates.iter().position(|fate| {
             run = Fate::lengthen(run, fate);
@@ -284,13 +294,13 @@ impl<C: Connector> Writer<C> {
     }
 }
 
-fn tally(messages: &[&Message], fates: &[Fate]) -> Written {
-    let mut written = Written::default();
+fn tally(mut written: Written, messages: &[&Message], fates: &[Fate]) -> Written {
     for (message, fate) in messages.iter().zip(fates) {
         match fate {
             Fate::Row => written.rows += 1,
             Fate::Dead(_) => written.dead += 1,
             Fate::LeftOut => written.left_out += 1,
+            Fate::Repeated => written.repeated += 1,
         }
         written.unpositioned += usize::from(message.position.is_none() && *fate != Fate::LeftOut);
     }

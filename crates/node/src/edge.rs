@@ -11,6 +11,7 @@ use quorate_state::command::{SessionExpiry, SubscribeFilter};
 use quorate_state::control::History;
 use quorate_state::once::Once;
 use quorate_state::resource::{MessageClaim, Verdict};
+use quorate_state::site::Origin;
 use quorate_state::{
     ConnId, DeliverySeq, Epoch, GroupId, Identity, LogIndex, Message, MessagePosition, NodeId, PublishTarget,
     SessionId, Will,
@@ -327,6 +328,8 @@ pub struct SessionDelivery {
     pub expiry_s: Option<u32>,
     /// The position of the message, if the client has asked for it.
     pub position: Option<MessagePosition>,
+    /// For the flow of a site into a table: where another partition has passed it on.
+    pub origin: Option<Origin>,
     /// The message; `None` when the client has received it already (QoS 2): then PUBREL is to be sent.
     pub message: Option<Message>,
 }

@@ -8,9 +8,10 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_codec::{PacketId, QoS, Text, TopicFilter, TopicName};
 use quorate_state::field::Field;
+use quorate_state::site::Origin;
 use quorate_state::{
     CONTROL, ConnId, DeliverySeq, GroupId, Incarnation, LogIndex, Message, MessagePosition, NodeId, Reply,
-    SessionId, StreamId, StreamSeq, Timestamp,
+    SessionId, SiteTerm, StreamId, StreamSeq, Timestamp,
 };
 
 use crate::action::PeerAddress;
@@ -756,10 +757,14 @@ fn put_delivery(out: &mut BytesMut, delivery: &SessionDelivery) {
     out.put_u16_le(delivery.packet_id.get());
     let received = u8::from(delivery.message.is_none());
     let flags = u8::from(delivery.retain) << 2 | u8::from(delivery.dup) << 3 | received << 4;
-    out.put_u8(delivery.qos as u8 | flags | u8::from(delivery.position.is_some()) << 5);
+    let present = u8::from(delivery.position.is_some()) << 5 | u8::from(delivery.origin.is_some()) << 6;
+    out.put_u8(delivery.qos as u8 | flags | present);
     if let Some(position) = delivery.position {
         out.put_u64_le(position.index.0);
         out.put_u32_le(position.offset);
+    }
+    if let Some(origin) = delivery.origin {
+        origin.encode(out);
     }
     put_expiry(out, delivery.expiry_s);
     put_count(out, delivery.identifiers.len());
@@ -790,6 +795,12 @@ fn read_delivery(reader: &mut Reader) -> Result<SessionDelivery, Malformed> {
     } else {
         Some(MessagePosition { index: LogIndex(reader.u64("position")?), offset: reader.u32("position")? })
     };
+    let origin = if flags & 64 == 0 {
+        None
+    } else {
+        let (group, term) = (GroupId(reader.u32("origin")?), SiteTerm(reader.u64("origin")?));
+        Some(Origin { group, term, seq: StreamSeq(reader.u64("origin")?) })
+    };
     let expiry_s = read_expiry(reader)?;
     let mut identifiers = Vec::new();
     for _ in 0..reader.count(4, "identifier count")? {
@@ -810,6 +821,7 @@ fn read_delivery(reader: &mut Reader) -> Result<SessionDelivery, Malformed> {
         identifiers,
         expiry_s,
         position,
+        origin,
         message,
     })
 }

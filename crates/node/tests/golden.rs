@@ -75,6 +75,7 @@ fn frames() -> Vec<PeerMessage> {
         expiry_s: Some(90),
         message: Some(message()),
         position: None,
+        origin: None,
     };
     let plain = SessionDelivery {
         seq: DeliverySeq(9),

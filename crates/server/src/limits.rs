@@ -569,6 +569,9 @@ pub const SITE_CONNECTIONS_MAX: usize = 128;
 /// Log is kept for a standby only while the disk has so many free bytes besides `storage.disk_soft_bytes`: clients come first.
 pub const SITE_KEEP_FREE_BYTES: u64 = 512 * 1024 * 1024;
 
+/// How long a partition may take to answer with entries of a rest before it is asked again.
+pub const REST_ASK_AGAIN: Duration = Duration::from_millis(500);
+
 /// Distinct messages of a rest among which copies are recognised: 400 MB at worst. Later copies are not marked as such.
 pub const REST_MESSAGES_KNOWN_MAX: usize = 8_000_000;
 

@@ -209,6 +209,17 @@ pub enum Command {
         /// Match the durable subscriptions of this partition.
         fan_out: bool,
     },
+    /// A [`Command::Publish`] from another partition, in a cluster that is a site. Not before level 3.
+    Forward {
+        /// What the message is known by at both sites.
+        origin: crate::site::Origin,
+        /// The message.
+        message: Message,
+        /// See [`Command::Publish`].
+        store_retained: bool,
+        /// See [`Command::Publish`].
+        fan_out: bool,
+    },
     /// CONNECT of a client: makes or resumes the session, bumps the epoch, takes over from an earlier owner.
     Connect {
         /// Client identifier.

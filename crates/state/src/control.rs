@@ -796,6 +796,7 @@ impl Apply for Control {
             }
             Command::Backup { backup, step } => self.state.backup(place, backup, step, effects),
             Command::Publish { .. }
+            | Command::Forward { .. }
             | Command::PublishOnce { .. }
             | Command::PublishIdentified { .. }
             | Command::AskOutbox { .. }

@@ -289,6 +289,7 @@ impl Delivery<'_> {
             expiry_s: queued.expires.remaining_s(now),
             message: queued.message,
             tells_position: session.positions,
+            tells_origin: queued.has_origin() && session.flow_kind() == Some(FlowKind::Table),
         }
     }
 

@@ -124,6 +124,8 @@ pub struct Deliver {
     pub message: MessageRef,
     /// The client has asked for the position of each message. Never below level 3.
     pub tells_position: bool,
+    /// It goes into a table, and its entry has an [`Origin`](crate::site::Origin) before the body.
+    pub tells_origin: bool,
 }
 
 /// Why a message was dropped for one session.

@@ -20,6 +20,7 @@ use crate::ids::{
 use crate::once::Once;
 use crate::reply::{expiry, owner, put_expiry, put_owner, put_subscribe_filter, subscribe_filter};
 use crate::resource::{MessageClaim, ResourceEvent};
+use crate::site::Origin;
 use crate::wire::{DecodeError, Reader, put_count, put_optional_u32, put_text, qos_bits, qos_of_bits};
 
 pub(crate) mod definitions;
@@ -74,6 +75,7 @@ pub(crate) mod tag {
     pub(crate) const MEMBERS: u8 = 43;
     pub(crate) const DEFINE: u8 = 44;
     pub(crate) const SITE: u8 = 45;
+    pub(crate) const FORWARD: u8 = 46;
     pub(crate) const SET_FLOW: u8 = 48;
     pub(crate) const AWAIT_FLOW: u8 = 49;
     pub(crate) const FLOW_SEEDED: u8 = 50;
@@ -233,6 +235,8 @@ pub(crate) enum CommandView<'a> {
         message: MessageView<'a>,
         store_retained: bool,
         fan_out: bool,
+        /// It is a [`Command::Forward`].
+        has_origin: bool,
     },
     Acknowledge {
         session: SessionId,
@@ -277,9 +281,13 @@ impl<'a> CommandView<'a> {
     pub(crate) fn read(mut reader: Reader<'a>) -> Result<Self, DecodeError> {
         let start = reader;
         match reader.u8()? {
-            tag::PUBLISH => {
+            tag @ (tag::PUBLISH | tag::FORWARD) => {
                 let (store_retained, fan_out) = publish_flags(&mut reader)?;
-                Ok(Self::Publish { message: MessageView::read(reader)?, store_retained, fan_out })
+                let has_origin = tag == tag::FORWARD;
+                if has_origin {
+                    Origin::read(&mut reader)?;
+                }
+                Ok(Self::Publish { message: MessageView::read(reader)?, store_retained, fan_out, has_origin })
             }
             tag::CONNECT => {
                 let (connect, has_will) = connect(&mut reader)?;
@@ -358,6 +366,13 @@ pub(crate) fn publish_head(store_retained: bool, fan_out: bool) -> [u8; 2] {
     [tag::PUBLISH, store_retained | fan_out]
 }
 
+/// What comes before the message in an encoded [`Command::Forward`].
+pub(crate) fn put_forward_head(out: &mut BytesMut, origin: Origin, store_retained: bool, fan_out: bool) {
+    let [_, flags] = publish_head(store_retained, fan_out);
+    out.put_slice(&[tag::FORWARD, flags]);
+    origin.encode(out);
+}
+
 fn put_packet_ids(out: &mut BytesMut, packet_ids: &[PacketId]) {
     packet_ids.iter().for_each(|packet_id| out.put_u16_le(packet_id.get()));
 }
@@ -406,6 +421,10 @@ impl Command {
     /// Writes the command; its length is not written.
     pub fn encode(&self, out: &mut BytesMut) {
         match self {
+            Self::Forward { origin, message, store_retained, fan_out } => {
+                put_forward_head(out, *origin, *store_retained, *fan_out);
+                message.encode(out);
+            }
             Self::Publish { message, store_retained, fan_out } => {
                 out.put_slice(&publish_head(*store_retained, *fan_out));
                 message.encode(out);
@@ -677,6 +696,16 @@ impl Command {
             tag::PUBLISH => {
                 let (store_retained, fan_out) = publish_flags(&mut reader)?;
                 return Ok(Self::Publish { message: Message::read(reader)?, store_retained, fan_out });
+            }
+            tag::FORWARD => {
+                let (store_retained, fan_out) = publish_flags(&mut reader)?;
+                let origin = Origin::read(&mut reader)?;
+                return Ok(Self::Forward {
+                    origin,
+                    message: Message::read(reader)?,
+                    store_retained,
+                    fan_out,
+                });
             }
             tag::ENQUEUE => {
                 let (session, epoch) = session_epoch(&mut reader)?;

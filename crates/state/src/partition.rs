@@ -582,6 +582,7 @@ impl Partition {
             Command::SetLimits { limits, .. } => self.set_limits(limits, effects),
             Command::Connect { .. }
             | Command::Publish { .. }
+            | Command::Forward { .. }
             | Command::PublishOnce { .. }
             | Command::PublishIdentified { .. }
             | Command::Acknowledge { .. }
@@ -655,8 +656,8 @@ impl Apply for Partition {
 
     fn command(&mut self, place: Place, command: Reader<'_>, effects: &mut Vec<Effect>) {
         match CommandView::read(command) {
-            Ok(CommandView::Publish { message, store_retained, fan_out }) => {
-                self.publish(place, &message, store_retained, fan_out, effects);
+            Ok(CommandView::Publish { message, store_retained, fan_out, has_origin }) => {
+                self.publish(place, (&message, has_origin), store_retained, fan_out, effects);
             }
             Ok(CommandView::Acknowledge { session, epoch, packet_ids }) => {
                 self.answered(

@@ -32,6 +32,7 @@ const FLAG_RETAIN: u8 = 0b100;
 const FLAG_DUP: u8 = 0b1000;
 const FLAG_RECEIVED: u8 = 0b1_0000;
 const FLAG_SHARED: u8 = 0b10_0000;
+const FLAG_ORIGIN: u8 = 0b100_0000;
 
 impl Queued {
     pub(crate) fn new(
@@ -83,9 +84,19 @@ impl Queued {
         self.flags & FLAG_SHARED != 0
     }
 
+    /// Notes whether its entry has an origin before the message.
+    pub(crate) fn with_origin(mut self, has_origin: bool) -> Self {
+        self.flags |= if has_origin { FLAG_ORIGIN } else { 0 };
+        self
+    }
+
+    pub(crate) fn has_origin(&self) -> bool {
+        self.flags & FLAG_ORIGIN != 0
+    }
+
     pub(crate) fn set_received(&mut self) {
         self.flags |= FLAG_RECEIVED;
-        self.flags &= !FLAG_SHARED;
+        self.flags &= !(FLAG_SHARED | FLAG_ORIGIN);
         self.message = MessageRef { index: LogIndex(0), offset: 0, bytes: 0 };
         self.expires = Expires::NEVER;
         self.identifiers = 0;
@@ -107,7 +118,7 @@ impl Queued {
         let identifiers = reader.u16()?;
         let at = reader.at();
         let flags = reader.u8()?;
-        if qos_of_bits(flags & 0b11).is_none() || flags >> 6 != 0 {
+        if qos_of_bits(flags & 0b11).is_none() || flags >> 7 != 0 {
             return Err(DecodeError::Tag { tag: flags, at });
         }
         Ok(Self { message, expires, identifiers, flags })

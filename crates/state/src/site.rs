@@ -8,6 +8,7 @@
 
 pub(crate) mod apply;
 mod fill;
+mod origin;
 mod places;
 mod rest;
 mod standing;
@@ -27,6 +28,7 @@ use crate::{fields, variants};
 
 pub(crate) use fill::Arrived;
 pub use fill::FillPiece;
+pub use origin::Origin;
 pub use places::Location;
 pub use rest::{RestMessage, RestReader};
 pub use standing::{Partner, Role, SiteCommand, Standing};

@@ -65,6 +65,12 @@ impl Relay {
         let listening = thread::spawn(move || {
             let mut moving = Vec::new();
             while !own.over.load(Ordering::Relaxed) {
+                // Those who dial during a long hold would each cost two threads. They wait in the kernel's backlog instead.
+                if own.held.load(Ordering::SeqCst) == EVERYBODY {
+                    pause();
+                    continue;
+                }
+                moving.retain(|thread: &JoinHandle<()>| !thread.is_finished());
                 match listener.accept() {
                     Ok((near, _)) => moving.extend(join(&near, to, &own).into_iter().flatten()),
                     Err(error) if error.kind() == ErrorKind::WouldBlock => pause(),

@@ -101,7 +101,8 @@ fn every_described_route_refuses_those_below_its_role() -> Result<()> {
     let poster = node.add_token("door", "events")?;
     node.enforce()?;
     let described = node.demand("GET /v1/openapi.json", &Value::Null)?;
-    let for_admins = ["backup", "finalize", "limits", "definitions", "remove", "tokens", "users", "mqtt"];
+    let for_admins =
+        ["backup", "finalize", "limits", "definitions", "remove", "tokens", "users", "mqtt", "site"];
     for (route, methods) in described["paths"].as_object().unwrap() {
         for method in methods.as_object().unwrap().keys().map(|method| method.to_uppercase()) {
             // The names are unknown and the bodies missing, so that requests which pass change nothing.
@@ -114,7 +115,7 @@ fn every_described_route_refuses_those_below_its_role() -> Result<()> {
             assert_eq!(status(Some(&viewer))? == 403, !reads, "{line} as a viewer");
             let administers = line == "DELETE /v1/flows/name"
                 || !reads
-                    && line != "POST /mqtt/servers/id/test"
+                    && !["POST /mqtt/servers/id/test", "POST /v1/site/switch"].contains(&line.as_str())
                     && route.split('/').any(|segment| for_admins.contains(&segment));
             assert_eq!(status(Some(&operator))? == 403, administers, "{line} as an operator");
             let posts = is_probe || line == "POST /resources/id/events";

@@ -94,7 +94,7 @@ fn is_inherited(row: &Progress, ancestors: &[Cut]) -> bool {
 fn preview(history: History, ancestors: &[Cut], stored: &[Progress]) -> String {
     let mut lines = vec![("history", history.to_string())];
     lines.extend(ancestors.is_empty().then(|| ("parent", "none: this cluster was not restored".to_owned())));
-    for (generation, Cut { history, index }) in ancestors.iter().enumerate() {
+    for (generation, Cut { history, index, .. }) in ancestors.iter().enumerate() {
         lines.push((
             if generation == 0 { "parent" } else { "ancestor" },
             format!("{history}, cut at index {index}"),
@@ -133,8 +133,15 @@ mod tests {
     #[test]
     fn preview_shows_where_the_table_continues_and_warns_of_a_stranger() {
         let position = Position { index: 80, offset: 1 };
-        let stored = [Progress { history: History(1), partition: 3, epoch: 9, position, messages: 1500 }];
-        let parent = [Cut { history: History(1), index: 50 }];
+        let stored = [Progress {
+            history: History(1),
+            partition: 3,
+            epoch: 9,
+            position,
+            messages: 1500,
+            origins: Default::default(),
+        }];
+        let parent = [Cut { history: History(1), index: 50, is_switched: false }];
         assert_eq!(
             preview(History(2), &parent, &stored),
             "history       0000000000000002\n\

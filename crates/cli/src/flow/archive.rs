@@ -95,7 +95,14 @@ impl Archived {
                 && let Some(last) = part.shelf.last().await.map_err(failure)?
             {
                 let position = part.shelf.header(last).await.map_err(failure)?.last;
-                reached.push(Progress { history, partition: 0, epoch: 0, position, messages: 0 });
+                reached.push(Progress {
+                    history,
+                    partition: 0,
+                    epoch: 0,
+                    position,
+                    messages: 0,
+                    origins: Default::default(),
+                });
             }
             parts.push(part);
         }

@@ -353,6 +353,7 @@ mod tests {
             epoch: 1,
             position: at(index),
             messages: 0,
+            origins: Default::default(),
         };
         let said = |stored: &[Progress]| disagreement(stored, &status).map(|step| step.text);
         assert_eq!(said(&[]), None);

@@ -53,6 +53,12 @@ pub fn acknowledged(status: &FlowStatus) -> Option<(History, Position)> {
 
 /// The histories from which the cluster was restored, the parent first.
 pub fn ancestors(status: &FlowStatus) -> Outcome<Vec<Cut>> {
-    let cut = |ancestor: &Ancestor| Ok(Cut { history: history(&ancestor.history)?, index: ancestor.index });
+    let cut = |ancestor: &Ancestor| {
+        Ok(Cut {
+            history: history(&ancestor.history)?,
+            index: ancestor.index,
+            is_switched: ancestor.switched,
+        })
+    };
     status.ancestors.iter().map(cut).collect()
 }

@@ -43,7 +43,7 @@ pub struct StoredPosition {
 
 impl From<&Inspection> for Stored {
     fn from(found: &Inspection) -> Stored {
-        let position = |&Progress { history, partition, epoch, position, messages }: &Progress| {
+        let position = |&Progress { history, partition, epoch, position, messages, .. }: &Progress| {
             let (history, position) = (history.to_string(), position.to_string());
             StoredPosition { history, partition, epoch, position, messages }
         };

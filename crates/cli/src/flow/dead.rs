@@ -325,6 +325,7 @@ mod tests {
             payload: bytes::Bytes::from_static(b"\xef\xbb\xbfK\xf6ln\x1b"),
             more: None,
             received: Timestamp::UNIX_EPOCH,
+            origin: None,
         };
         let letter = DeadLetter { history: History(1), message, reason: "too\nlong".into() };
         let stored = StoredLetter { id: 7, at: Timestamp::UNIX_EPOCH, letter };

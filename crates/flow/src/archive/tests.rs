@@ -33,6 +33,7 @@ fn message(number: u64) -> Message {
         more: None,
         payload: number.to_string().into(),
         received: second(number),
+        origin: None,
     }
 }
 

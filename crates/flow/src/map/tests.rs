@@ -36,6 +36,7 @@ fn message(payload: impl AsRef<[u8]>) -> Message {
         payload: Bytes::copy_from_slice(payload.as_ref()),
         more: None,
         received: Timestamp::from_second(1_800_000_000).unwrap(),
+        origin: None,
     }
 }
 

@@ -171,7 +171,7 @@ impl Database for Connection {
     async fn advance(&mut self, from: Position, to: &Progress) -> Result<bool, Trouble> {
         let has_advanced = self.update_position(from, to).await?;
         if has_advanced {
-            self.journal.push(Step::Advance { from, to: *to });
+            self.journal.push(Step::Advance { from, to: to.clone() });
         }
         Ok(has_advanced)
     }

@@ -24,6 +24,7 @@ pub async fn progress(link: &mut Link, names: &Names, flow: &str) -> Result<Vec<
             epoch: record.number()?,
             position: Position { index: record.number()?, offset: record.number()? },
             messages: record.number()?,
+            origins: record.text()?.parse().ok()?,
         })
     };
     let records = link.request(Task::Other, &names.progress(), vec![text(flow)]).await?;
@@ -32,9 +33,10 @@ pub async fn progress(link: &mut Link, names: &Names, flow: &str) -> Result<Vec<
 
 /// The parameters of [`Names::add_progress`].
 pub fn progress_cells<'a>(flow: &'a str, progress: &Progress) -> Result<Cells<'a>, Trouble> {
-    let Progress { history, partition, epoch, position, messages } = *progress;
+    let Progress { history, partition, epoch, position, messages, ref origins } = *progress;
     let numbers = [partition.into(), epoch, position.index, position.offset.into(), messages];
-    [Ok(text(flow)), Ok(text(history.to_string()))].into_iter().chain(numbers.map(number)).collect()
+    let names = [Ok(text(flow)), Ok(text(history.to_string()))];
+    names.into_iter().chain(numbers.map(number)).chain([Ok(text(origins.to_string()))]).collect()
 }
 
 /// A number as a parameter.
@@ -89,6 +91,7 @@ fn letter(mut record: Record) -> Option<StoredLetter> {
         payload: record.bytes()?.into(),
         more: None,
         received: time::instant(&record.cell()?)?,
+        origin: None,
     };
     Some(StoredLetter { id, at, letter: DeadLetter { history, message, reason: record.text()? } })
 }

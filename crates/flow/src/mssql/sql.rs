@@ -89,17 +89,17 @@ impl Names {
     /// Parameter: flow.
     pub fn progress(&self) -> String {
         format!(
-            "SELECT history, [partition], epoch, log_index, log_offset, messages FROM {} \
+            "SELECT history, [partition], epoch, log_index, log_offset, messages, origins FROM {} \
              WHERE flow = @P1 ORDER BY history",
             self.position
         )
     }
 
-    /// Parameters: flow, history, partition, epoch, index, offset, messages. The hints make a second writer wait.
+    /// Parameters: flow, history, partition, epoch, index, offset, messages, origins. The hints make a second writer wait.
     pub fn add_progress(&self) -> String {
         format!(
-            "INSERT INTO {0} (flow, history, [partition], epoch, log_index, log_offset, messages, [at]) \
-             SELECT @P1, @P2, @P3, @P4, @P5, @P6, @P7, SYSUTCDATETIME() WHERE NOT EXISTS \
+            "INSERT INTO {0} (flow, history, [partition], epoch, log_index, log_offset, messages, origins, [at]) \
+             SELECT @P1, @P2, @P3, @P4, @P5, @P6, @P7, @P8, SYSUTCDATETIME() WHERE NOT EXISTS \
              (SELECT 1 FROM {0} WITH (UPDLOCK, HOLDLOCK) WHERE flow = @P1 AND history = @P2)",
             self.position
         )
@@ -110,8 +110,8 @@ impl Names {
     pub fn advance(&self) -> String {
         format!(
             "UPDATE {} SET [partition] = @P3, epoch = @P4, log_index = @P5, log_offset = @P6, messages = @P7, \
-             [at] = SYSUTCDATETIME() WHERE flow = @P1 AND history = @P2 AND epoch <= @P4 \
-             AND log_index = @P8 AND log_offset = @P9; SELECT @@ROWCOUNT",
+             origins = @P8, [at] = SYSUTCDATETIME() WHERE flow = @P1 AND history = @P2 AND epoch <= @P4 \
+             AND log_index = @P9 AND log_offset = @P10; SELECT @@ROWCOUNT",
             self.position
         )
     }
@@ -148,7 +148,7 @@ pub type Declared = (&'static str, &'static str, &'static str);
 const FLOW: Declared = ("flow", "nvarchar(256)", "COLLATE Latin1_General_100_BIN2 NOT NULL");
 
 /// The table of positions.
-pub const POSITION_COLUMNS: [Declared; 8] = [
+pub const POSITION_COLUMNS: [Declared; 9] = [
     FLOW,
     ("history", "nchar(16)", "NOT NULL"),
     ("partition", "bigint", "NOT NULL"),
@@ -156,6 +156,7 @@ pub const POSITION_COLUMNS: [Declared; 8] = [
     ("log_index", "bigint", "NOT NULL"),
     ("log_offset", "bigint", "NOT NULL"),
     ("messages", "bigint", "NOT NULL"),
+    ("origins", "nvarchar(max)", "NOT NULL"),
     ("at", "datetime2(7)", "NOT NULL"),
 ];
 

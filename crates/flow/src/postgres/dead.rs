@@ -179,6 +179,7 @@ fn stored(id: i64, row: &tokio_postgres::Row) -> Option<StoredLetter> {
         payload: Bytes::copy_from_slice(row.try_get("payload").ok()?),
         more: None,
         received: time("received")?,
+        origin: None,
     };
     let letter =
         DeadLetter { history: text("history")?.parse().ok()?, message, reason: text("reason")?.to_owned() };

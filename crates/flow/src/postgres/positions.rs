@@ -26,7 +26,7 @@ impl Positions {
 
     pub async fn read(&self, backend: &mut Backend) -> Result<Vec<Progress>, Fault> {
         let query = format!(
-            "SELECT history, partition, epoch, log_index, log_offset, messages FROM {} WHERE flow = $1 \
+            "SELECT history, partition, epoch, log_index, log_offset, messages, origins FROM {} WHERE flow = $1 \
              ORDER BY history COLLATE \"C\"",
             self.table
         );
@@ -34,19 +34,28 @@ impl Positions {
         let rows = backend.client().query_typed(&query, &[(&self.flow, Type::TEXT)]).await?;
         backend.leave(entered).await?;
         let damaged = || {
-            Fault::lasting(format!("a row of {} has a malformed history or number; correct it", self.table))
+            Fault::lasting(format!(
+                "a row of {} has a malformed history, number or origin; correct it",
+                self.table
+            ))
         };
         rows.iter().map(|row| progress(row).ok_or_else(damaged)).collect()
     }
 
     pub async fn add(&self, backend: &mut Backend, progress: &Progress) -> Result<(), Fault> {
-        let Progress { history, partition, epoch, position: Position { index, offset }, messages } =
-            *progress;
+        let Progress {
+            history,
+            partition,
+            epoch,
+            position: Position { index, offset },
+            messages,
+            ref origins,
+        } = *progress;
         let (table, flow, row) = (&self.table, literal(&self.flow), self.row(history));
         // ON CONFLICT alone would wait for a transaction that is updating the row.
         let insert = format!(
-            "INSERT INTO {table} (flow, history, partition, epoch, log_index, log_offset, messages, at) \
-             SELECT {flow}, '{history}', {partition}, {epoch}, {index}, {offset}, {messages}, now() \
+            "INSERT INTO {table} (flow, history, partition, epoch, log_index, log_offset, messages, origins, at) \
+             SELECT {flow}, '{history}', {partition}, {epoch}, {index}, {offset}, {messages}, '{origins}', now() \
              WHERE NOT EXISTS (SELECT FROM {table} WHERE {row}) ON CONFLICT (flow, history) DO NOTHING"
         );
         backend.begin()?;
@@ -56,7 +65,14 @@ impl Positions {
 
     /// The values are written into the statement, so that it can share a message with BEGIN. None comes from a publisher.
     pub async fn advance(&self, backend: &mut Backend, from: Position, to: &Progress) -> Result<bool, Fault> {
-        let Progress { history, partition, epoch, position: Position { index, offset }, messages } = *to;
+        let Progress {
+            history,
+            partition,
+            epoch,
+            position: Position { index, offset },
+            messages,
+            ref origins,
+        } = *to;
         let table = &self.table;
         let expected = format!(
             "SELECT flow, history FROM {table} WHERE {} AND epoch <= {epoch} AND log_index = {} AND log_offset = {}",
@@ -66,7 +82,7 @@ impl Positions {
         );
         let update = format!(
             "UPDATE {table} SET partition = {partition}, epoch = {epoch}, log_index = {index}, log_offset = {offset}, \
-             messages = {messages}, at = now() WHERE (flow, history) = ({expected} FOR UPDATE SKIP LOCKED)"
+             messages = {messages}, origins = '{origins}', at = now() WHERE (flow, history) = ({expected} FOR UPDATE SKIP LOCKED)"
         );
         let deadline = Instant::now() + POSITION_WAIT_MAX;
         while backend.count(&update).await? == 0 {
@@ -99,5 +115,6 @@ fn progress(row: &tokio_postgres::Row) -> Option<Progress> {
         epoch: number(2)?,
         position: Position { index: number(3)?, offset: number(4)?.try_into().ok()? },
         messages: number(5)?,
+        origins: row.try_get::<_, &str>(6).ok()?.parse().ok()?,
     })
 }

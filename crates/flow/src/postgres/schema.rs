@@ -16,6 +16,7 @@ pub(super) const POSITION_COLUMNS: &[OwnColumn] = &[
     ("log_index", "bigint", " NOT NULL"),
     ("log_offset", "bigint", " NOT NULL"),
     ("messages", "bigint", " NOT NULL"),
+    ("origins", "text", " NOT NULL DEFAULT ''"),
     ("at", "timestamp with time zone", " NOT NULL DEFAULT now()"),
 ];
 

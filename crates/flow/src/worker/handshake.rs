@@ -90,7 +90,7 @@ fn switched(text: &str) -> Vec<Cut> {
     let count = text.split(' ').find_map(|pair| pair.strip_prefix("switched=")?.parse().ok());
     let cuts = text.split(' ').filter_map(|pair| {
         let (history, index) = pair.strip_prefix("parent=")?.split_once(':')?;
-        Some(Cut { history: history.parse().ok()?, index: index.parse().ok()? })
+        Some(Cut { history: history.parse().ok()?, index: index.parse().ok()?, is_switched: true })
     });
     cuts.take(count.unwrap_or(0)).collect()
 }

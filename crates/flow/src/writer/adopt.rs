@@ -14,6 +14,8 @@ pub struct Cut {
     pub history: History,
     /// The last entry of the session's partition that the next history has too.
     pub index: u64,
+    /// Only promotions lead from it to the present history.
+    pub is_switched: bool,
 }
 
 /// Adds the session's history to the flow's positions, and gives its row. `ancestors` are all earlier histories, the parent first.
@@ -27,9 +29,14 @@ pub async fn adopt(
     ancestors: &[Cut],
 ) -> Result<Progress, Trouble> {
     let Session { history, partition, .. } = session;
-    let position = shared(&database.progress().await?, ancestors);
+    let stored = database.progress().await?;
+    let position = shared(&stored, ancestors);
+    // A restored cluster gives the same origins to other messages. A promoted site has a higher term.
+    let is_switched =
+        |row: &&Progress| ancestors.iter().any(|cut| cut.is_switched && cut.history == row.history);
+    let origins = stored.iter().filter(is_switched).flat_map(|row| row.origins.iter()).collect();
     // Epochs after the cut are given again too, so the row must not know one.
-    database.add_progress(&Progress { history, partition, epoch: 0, position, messages: 0 }).await?;
+    database.add_progress(&Progress { history, partition, epoch: 0, position, messages: 0, origins }).await?;
     let adopted = database.progress().await?.into_iter().find(|row| row.history == history);
     adopted.ok_or_else(|| Trouble::Passing("the flow's position was deleted while it was adopted".to_owned()))
 }
@@ -47,6 +54,7 @@ pub fn shared(stored: &[Progress], ancestors: &[Cut]) -> Position {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::origin::Origins;
 
     #[test]
     fn new_history_begins_behind_what_the_table_has_of_its_ancestors() {
@@ -57,8 +65,9 @@ mod tests {
             epoch: 1,
             position: at(index),
             messages: 0,
+            origins: Origins::default(),
         };
-        let cut = |history, index| Cut { history: History(history), index };
+        let cut = |history, index| Cut { history: History(history), index, is_switched: false };
         for (stored, ancestors, expected) in [
             (vec![row(1, 30)], vec![cut(1, 50)], at(30)),
             (vec![row(1, 50)], vec![cut(1, 50)], at(50)),

@@ -52,7 +52,7 @@ pub async fn retry_dead(
     let (mut written, mut remaining) = (Vec::new(), Vec::new());
     for (stored, fate) in letters.iter().zip(fates) {
         match fate {
-            Fate::Row => written.push(stored.id),
+            Fate::Row | Fate::Repeated => written.push(stored.id),
             Fate::Dead(reason) => remaining.push((stored.id, reason)),
             Fate::LeftOut => remaining.push((stored.id, "a condition of the flow leaves it out".to_owned())),
         }

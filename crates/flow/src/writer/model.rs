@@ -76,7 +76,7 @@ impl Database for Connection {
         assert!(self.transaction.is_none());
         let stored = &mut self.model.statement()?.committed.progress;
         if stored.iter().all(|row| row.history != progress.history) {
-            stored.push(*progress);
+            stored.push(progress.clone());
         }
         Ok(())
     }
@@ -93,7 +93,7 @@ impl Database for Connection {
         Ok(stored
             .iter_mut()
             .find(|row| row.history == to.history && fits(row))
-            .map(|row| *row = *to)
+            .map(|row| row.clone_from(to))
             .is_some())
     }
 

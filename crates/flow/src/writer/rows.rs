@@ -21,6 +21,8 @@ pub(super) enum Fate {
     Row,
     /// A condition left it out.
     LeftOut,
+    /// A lost site has written it under another position.
+    Repeated,
     /// It does not fit, for this reason.
     Dead(String),
 }
@@ -37,7 +39,7 @@ impl Fate {
     pub(super) fn reason(&self) -> Option<&str> {
         match self {
             Fate::Dead(reason) => Some(reason),
-            Fate::Row | Fate::LeftOut => None,
+            Fate::Row | Fate::LeftOut | Fate::Repeated => None,
         }
     }
 
@@ -45,7 +47,7 @@ impl Fate {
     pub(super) fn lengthen(run: usize, fate: &Fate) -> usize {
         match fate {
             Fate::Row => 0,
-            Fate::LeftOut => run,
+            Fate::LeftOut | Fate::Repeated => run,
             Fate::Dead(_) => run + 1,
         }
     }

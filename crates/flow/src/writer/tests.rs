@@ -43,6 +43,7 @@ fn message(place: u64, line: u8, number: impl std::fmt::Display) -> Message {
         payload: format!("{{\"n\":{number}}}").into(),
         more: None,
         received: jiff::Timestamp::UNIX_EPOCH,
+        origin: None,
     }
 }
 
@@ -201,7 +202,8 @@ fn restored_cluster_writes_nothing_until_it_is_adopted_and_then_skips_nothing_ne
     );
     let mut database = run(model.connect(&flow(&[]).table())).unwrap();
     for _ in 0..2 {
-        run(adopt(&mut database, restored, &[Cut { history: History(1), index: 2 }])).unwrap();
+        run(adopt(&mut database, restored, &[Cut { history: History(1), index: 2, is_switched: false }]))
+            .unwrap();
         run(writer.write(&mut batch)).unwrap();
         assert_eq!(numbers(&model), [0, 1, 2, 3, 4, 5, 6, 7, 8, 106, 107]);
     }
@@ -251,4 +253,27 @@ fn every_message_is_one_row_or_one_dead_letter_through_crashes_and_former_owners
 #[test]
 fn without_the_comparison_of_positions_that_check_fails() {
     assert!((0..20).any(|seed| !survives(seed, true)));
+}
+
+#[test]
+fn message_that_a_promoted_site_passes_on_again_is_written_once() {
+    let passed_on =
+        |place, origin: &str, number| Message { origin: origin.parse().ok(), ..message(place, 1, number) };
+    for (is_switched, expected) in [(true, vec![1, 2, 3, 4]), (false, vec![1, 2, 3, 1, 2, 4])] {
+        let model = Model::default();
+        // The standby has the first two in partition 2, and none in the flow's.
+        let mut lost = vec![passed_on(3, "2:1:8", 1), passed_on(4, "2:1:9", 2), passed_on(5, "2:1:10", 3)];
+        run(writer(&model, FIRST).write(&mut lost)).unwrap();
+        let (session, cut) =
+            (Session { history: History(2), ..FIRST }, Cut { history: History(1), index: 1, is_switched });
+        run(adopt(&mut run(model.connect(&flow(&[]).table())).unwrap(), session, &[cut])).unwrap();
+
+        let mut again = vec![passed_on(6, "2:1:8", 1), passed_on(7, "2:1:9", 2)];
+        let written = run(writer(&model, session).write(&mut again)).unwrap();
+        assert_eq!((written.settled, written.repeated), (2, if is_switched { 2 } else { 0 }));
+        // The next worker knows them as acknowledged, and must find no gap.
+        let mut next = Writer::new(model.clone(), &flow(&[]), session, at(7));
+        assert_eq!(run(next.write(&mut vec![passed_on(8, "2:2:10", 4)])).unwrap().rows, 1);
+        assert_eq!(numbers(&model), expected);
+    }
 }

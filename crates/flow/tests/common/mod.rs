@@ -77,6 +77,7 @@ fn message(place: u32, seq: i64, amount: i64) -> Message {
         payload: json!({ "seq": seq, "amount": amount }).to_string().into(),
         more: None,
         received: Timestamp::from_second(1_700_000_000).unwrap(),
+        origin: None,
     }
 }
 
@@ -159,7 +160,9 @@ async fn other_history_waits_to_be_adopted(server: &impl Server) {
     let stop = Stop::OtherHistory { stored: FIRST.history, present: restored.history };
     assert_eq!(writer.write(&mut batch).await, Err(stop));
     let mut database = server.connector().connect(&flow.table()).await.unwrap();
-    adopt(&mut database, restored, &[Cut { history: FIRST.history, index: 1 }]).await.unwrap();
+    adopt(&mut database, restored, &[Cut { history: FIRST.history, index: 1, is_switched: false }])
+        .await
+        .unwrap();
     assert_eq!(writer.write(&mut batch).await.unwrap().repeated, 3);
     assert_eq!(written(server, &flow).await, [0, 1, 2, 3, 4, 103]);
 }

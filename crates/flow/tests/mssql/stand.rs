@@ -138,6 +138,7 @@ pub fn at(index: u64) -> Progress {
         epoch: 4,
         position: Position { index, offset: 0 },
         messages: index,
+        origins: Default::default(),
     }
 }
 
@@ -151,6 +152,7 @@ pub fn letter(payload: &[u8]) -> DeadLetter {
         payload: payload.to_vec().into(),
         more: None,
         received: Timestamp::new(1_700_000_000, 123_456_700).unwrap(),
+        origin: None,
     };
     DeadLetter { history: HISTORY, message, reason: "it's unfit".to_owned() }
 }

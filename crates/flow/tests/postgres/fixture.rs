@@ -102,7 +102,14 @@ pub async fn step(database: &mut Connection, index: u32) {
 
 pub fn at(index: u32) -> Progress {
     let position = Position { index: index.into(), offset: 0 };
-    Progress { history: History(7), partition: 1, epoch: 1, position, messages: index.into() }
+    Progress {
+        history: History(7),
+        partition: 1,
+        epoch: 1,
+        position,
+        messages: index.into(),
+        origins: Default::default(),
+    }
 }
 
 pub fn numbers(values: &[i64]) -> Row {

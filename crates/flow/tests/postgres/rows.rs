@@ -196,6 +196,7 @@ async fn dead_letters_hold_any_message_in_any_encoding() {
         payload: (0..=255).collect::<Vec<u8>>().into(),
         more: None,
         received: "2024-01-01T00:00:00.123456Z".parse().unwrap(),
+        origin: None,
     };
     let empty = Message {
         position: None,

@@ -350,8 +350,9 @@ impl Client {
                     &session.identifiers,
                     session.expiry_s,
                 );
-                let positioned =
-                    session.position.map(|position| positions::prepend(position, plain.forwarded));
+                let positioned = session
+                    .position
+                    .map(|position| positions::prepend(position, session.origin, plain.forwarded));
                 self.connection.deliver(&Delivery {
                     forwarded: positioned.as_deref().unwrap_or(plain.forwarded),
                     ..plain

@@ -9,6 +9,7 @@ use std::fmt::Write;
 use bytes::{BufMut, BytesMut};
 use quorate_codec::{Connect, Text};
 use quorate_state::MessagePosition;
+use quorate_state::site::Origin;
 
 use super::{DurableSession, text};
 use crate::edge::Lineage;
@@ -46,18 +47,20 @@ pub(super) fn session_property(lineage: &Lineage, session: DurableSession) -> (T
     (Text::from_static(SESSION), text(&value))
 }
 
-/// The encoded properties of a message, with its position before the publisher's.
-pub(super) fn prepend(position: MessagePosition, properties: &[u8]) -> BytesMut {
+/// The encoded properties of a message, with its position before the publisher's. An origin follows the position, after a space.
+pub(super) fn prepend(position: MessagePosition, origin: Option<Origin>, properties: &[u8]) -> BytesMut {
     const NAME_BYTES: u16 = 16;
-    const VALUE_BYTES: u16 = 24;
+    const POSITION_BYTES: u16 = 24;
     const _: () = assert!(POSITION.len() == NAME_BYTES as usize);
-    let mut out = BytesMut::with_capacity(usize::from(5 + NAME_BYTES + VALUE_BYTES) + properties.len());
+    let origin = origin.map(|origin| format!(" {origin}")).unwrap_or_default();
+    let value_bytes = POSITION_BYTES + u16::try_from(origin.len()).expect("an origin is three numbers");
+    let mut out = BytesMut::with_capacity(usize::from(5 + NAME_BYTES + value_bytes) + properties.len());
     out.put_u8(USER_PROPERTY);
     out.put_u16(NAME_BYTES);
     out.put_slice(POSITION.as_bytes());
-    out.put_u16(VALUE_BYTES);
+    out.put_u16(value_bytes);
     // The buffer grows, so writing cannot fail.
-    let _ = write!(out, "{position}");
+    let _ = write!(out, "{position}{origin}");
     out.put_slice(properties);
     out
 }

@@ -356,6 +356,7 @@ fn session_delivery(packet_id: u16, payload: &str) -> SessionDelivery {
         expiry_s: None,
         message: Some(message("t", ONE, payload)),
         position: None,
+        origin: None,
     }
 }
 

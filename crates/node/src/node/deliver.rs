@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, VecDeque};
 use quorate_codec::ReasonCode;
 use quorate_state::effect::Deliver;
 use quorate_state::partition::Partition;
+use quorate_state::site::Origin;
 use quorate_state::{ConnId, DeliverySeq, GroupId, Incarnation, LogIndex, Message, NodeId, Owner, SessionId};
 
 use super::Node;
@@ -58,6 +59,7 @@ impl Node {
             }
             message
         };
+        let origin = deliver.tells_origin.then(|| self.body(group, Origin::before(deliver.message)));
         let delivery = SessionDelivery {
             seq: deliver.seq,
             packet_id: deliver.packet_id,
@@ -67,6 +69,7 @@ impl Node {
             identifiers,
             expiry_s: deliver.expiry_s,
             position: (deliver.tells_position && !deliver.received).then(|| deliver.message.position()),
+            origin: origin.flatten().as_ref().and_then(Origin::decode),
             message,
         };
         let bytes = delivery.message.as_ref().map_or(0, |message| message.payload.len()) + 64;

@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::inbox::Inbox;
 use crate::inbox::question::Question;
-use crate::limits::{OPERATION_TIMEOUT, OPERATIONS_MAX};
+use crate::limits::{OPERATION_TIMEOUT, OPERATIONS_MAX, REST_ASK_AGAIN};
 
 /// Why an operation was not carried out.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -145,11 +145,19 @@ impl Operations {
         group: GroupId,
         after: LogIndex,
     ) -> Result<Option<RestEntries>, OperationError> {
-        let (number, (sender, receiver)) = (self.next_number(), oneshot::channel());
+        let (number, (sender, mut receiver)) = (self.next_number(), oneshot::channel());
         self.rests.lock().retain(|_, sender| !sender.is_closed());
         self.rests.lock().insert(number, sender);
-        inbox.report(Event::Operate { number, operation: Operation::ReadRest { group, after } });
-        timeout(OPERATION_TIMEOUT, receiver).await.ok().and_then(Result::ok).ok_or(OperationError::Undecided)
+        // The question is lost while the partition changes its leader, as it does in a site that has just come back.
+        let ask = async {
+            loop {
+                inbox.report(Event::Operate { number, operation: Operation::ReadRest { group, after } });
+                if let Ok(answer) = timeout(REST_ASK_AGAIN, &mut receiver).await {
+                    return answer.ok();
+                }
+            }
+        };
+        timeout(OPERATION_TIMEOUT, ask).await.ok().flatten().ok_or(OperationError::Undecided)
     }
 
     /// A partition's leader has read them.

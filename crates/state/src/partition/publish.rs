@@ -39,7 +39,7 @@ impl Partition {
     pub(super) fn publish(
         &mut self,
         place: Place,
-        message: &MessageView<'_>,
+        (message, has_origin): (&MessageView<'_>, bool),
         store_retained: bool,
         fan_out: bool,
         effects: &mut Vec<Effect>,
@@ -71,7 +71,7 @@ impl Partition {
                 self.store_retained(message, reference);
             }
             for copies in matched.chunk_by(|left, right| left.session == right.session) {
-                self.hand_over(message, reference, copies, effects);
+                self.hand_over(message, (reference, has_origin), copies, effects);
             }
             self.share_out(&shares, message, reference, effects);
         }
@@ -129,7 +129,7 @@ impl Partition {
     fn hand_over(
         &mut self,
         message: &MessageView<'_>,
-        reference: MessageRef,
+        (reference, has_origin): (MessageRef, bool),
         copies: &[Matched],
         effects: &mut Vec<Effect>,
     ) {
@@ -160,7 +160,7 @@ impl Partition {
             delivery.accept_live(
                 session,
                 marks,
-                Queued::new(reference, copy.qos, copy.retain, expires, identifiers),
+                Queued::new(reference, copy.qos, copy.retain, expires, identifiers).with_origin(has_origin),
             );
         });
     }

@@ -5,18 +5,19 @@
 //! targets or of none; an identifier is noted exactly when its message is handed on. Spec: MQTT 5, 4.3.3; contract D1, D3.
 //! See: docs/decisions/0014-exactly-once-publishing.md, docs/decisions/0060-once.md.
 
-use bytes::Bytes;
+use bytes::BytesMut;
 use quorate_codec::{PacketId, ReasonCode};
 
 use crate::command::PublishTarget;
 use crate::delivery::QUOTA_REFUSAL;
 use crate::effect::{Effect, Reply};
-use crate::encode::{MessageView, publish_head};
+use crate::encode::{MessageView, publish_head, put_forward_head};
 use crate::group_state::Place;
-use crate::ids::{Epoch, GroupId, SessionId, StreamSeq};
+use crate::ids::{Epoch, GroupId, MessageRef, SessionId, StreamSeq};
 use crate::once::Once;
 use crate::partition::Partition;
 use crate::session::dirty;
+use crate::site::Origin;
 
 /// The partition that is to retain a message, and the position in the outbox to it.
 type Retaining = Option<(GroupId, StreamSeq)>;
@@ -148,14 +149,27 @@ impl Partition {
         }
         let mut retained = None;
         for target in targets {
-            let head = publish_head(target.store_retained, target.fan_out);
-            self.live.add(reference.index, 1);
-            let seq = self.state.post_message(target.group, Bytes::copy_from_slice(&head), reference);
+            let seq = self.forward(*target, reference);
             if target.store_retained {
                 retained = Some((target.group, seq));
             }
         }
         Ok(retained)
+    }
+
+    /// Posts a message of this partition's log to one target; returns its number in that outbox.
+    pub(super) fn forward(&mut self, target: PublishTarget, message: MessageRef) -> StreamSeq {
+        let PublishTarget { group: to, store_retained, fan_out } = target;
+        let mut head = BytesMut::new();
+        if let Some(trail) = &self.state.trail {
+            let seq = StreamSeq(self.state.outboxes.span(to).1.0 + 1);
+            let origin = Origin { group: self.config.group, term: trail.progress.reign.term, seq };
+            put_forward_head(&mut head, origin, store_retained, fan_out);
+        } else {
+            head.extend_from_slice(&publish_head(store_retained, fan_out));
+        }
+        self.live.add(message.index, 1);
+        self.state.post_message(to, head.freeze(), message)
     }
 
     /// What the answer to a repeat waits for: the first copy may still be in the outbox.

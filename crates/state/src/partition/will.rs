@@ -7,11 +7,9 @@
 //! its session ends, never when its session was resumed within the delay. Spec: MQTT 5, 3.1.2.5, 3.1.3.2.2, 3.14.4;
 //! contract D12. See: docs/decisions/0016-wills.md, docs/decisions/0047-old-will-first.md.
 
-use bytes::Bytes;
-
 use crate::command::PublishTarget;
 use crate::effect::{Effect, Reply};
-use crate::encode::{MessageView, publish_head};
+use crate::encode::MessageView;
 use crate::expiry::{session_end, will_due};
 use crate::group_state::Place;
 use crate::hash::client_hash;
@@ -196,9 +194,7 @@ impl Partition {
             return;
         }
         for target in targets {
-            let head = publish_head(target.store_retained, target.fan_out);
-            self.live.add(message.index, 1);
-            self.state.post_message(target.group, Bytes::copy_from_slice(&head), message);
+            self.forward(*target, message);
         }
         self.due_wills.remove(will);
         self.live.release(message.index);

@@ -77,6 +77,7 @@ impl Survey {
         let reason = reason.map(|reason| format!("{ending}{reason}"));
         let partition = home_partition(client_id(&flow.name).as_str(), self.partitions);
         let lineage = self.lineages.get(&partition);
+        let switched = lineage.as_ref().map_or(0, |lineage| lineage.switched);
         let ancestors = lineage.iter().flat_map(|lineage| &lineage.ancestors);
         let (kind, target) = other_end(flow);
         let texts =
@@ -94,7 +95,12 @@ impl Survey {
             partition: partition.0,
             history: lineage.map(|lineage| lineage.history.to_string()).unwrap_or_default(),
             ancestors: ancestors
-                .map(|(history, cut)| Ancestor { history: history.to_string(), index: cut.0 })
+                .enumerate()
+                .map(|(generation, (history, cut))| Ancestor {
+                    history: history.to_string(),
+                    index: cut.0,
+                    switched: generation < switched,
+                })
                 .collect(),
             backlog: session.flatten().map(|session| session.backlog),
             messages_per_second: report

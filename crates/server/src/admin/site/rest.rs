@@ -164,6 +164,7 @@ impl Copies {
                 more: Message::more_of(more),
                 payload: message.payload,
                 received: jiff::Timestamp::from_millisecond(at_ms.cast_signed()).unwrap_or_default(),
+                origin: None,
             };
             RestLine {
                 history,

@@ -11,31 +11,27 @@ use super::{FULL, SINGLE};
 #[test]
 #[ignore = "minutes long; see CONTRIBUTING.md"]
 fn site_flow() {
-    assert_eq!(write_through_switches("site_flow", FULL, 10, 500), 0, "rows that both sites have written");
+    write_through_switches("site_flow", FULL, 10, 500);
 }
 
-/// Only `site_flow` demands that no row of QoS 2 is repeated; see [`remove_repeats`].
 #[test]
 fn flow_continues_through_both_kinds_of_switch() {
     write_through_switches("flow_of_sites", SINGLE, 2, 100);
 }
 
-/// Returns how many rows both sites have written.
-fn write_through_switches(test: &str, plan: Plan, switches: usize, rate: usize) -> usize {
-    let Some(database) = Postgres::start(test).unwrap() else { return 0 };
+fn write_through_switches(test: &str, plan: Plan, switches: usize, rate: usize) {
+    let Some(database) = Postgres::start(test).unwrap() else { return };
     let mut sites = Sites::start(test, plan).unwrap();
     database.sql("CREATE TABLE plant (id bigserial PRIMARY KEY, n bigint, topic varchar(100))").unwrap();
     let columns = r#"{ n = { from = "payload", type = "integer" }, topic = "topic" }"#;
     let keys = format!("from = {{ topics = [\"plant/#\"] }}\n{}\ncolumns = {columns}", database.to("plant"));
     sites.site(0).add_flow("plant", &keys, &database).unwrap();
-    let (mut expected, mut replayed, mut repeated) = (Numbers::new(), 0, 0);
+    let (mut expected, mut replayed) = (Numbers::new(), 0);
     for round in 0..switches {
         let (active, name) = (round % 2, format!("plant/{round}"));
         // Each site is lost in turn: planned, lost, lost, planned.
         if matches!(round % 4, 1 | 2) {
-            let (added, repeats) =
-                lose_and_replay(&mut sites, active, (&name, rate), &database, &mut expected);
-            (replayed, repeated) = (replayed + added, repeated + repeats);
+            replayed += lose_and_replay(&mut sites, active, (&name, rate), &database, &mut expected);
         } else {
             let traffic = Traffic::start(&name, &sites.mqtt_ports(), rate);
             traffic.wait_progress(rate / 4);
@@ -59,19 +55,18 @@ fn write_through_switches(test: &str, plan: Plan, switches: usize, rate: usize) 
     sites.check_logs().unwrap();
     let count = database.count("plant WHERE n >= 0").unwrap();
     println!(
-        "{test}: {switches} switches of both kinds, {count} rows in order, {repeated} repeated; replays added {replayed}"
+        "{test}: {switches} switches of both kinds, {count} rows in order, each once; replays added {replayed}"
     );
-    repeated
 }
 
-/// Returns how many rows the replay has added, and how many both sites have written.
+/// Returns how many rows the replay has added.
 fn lose_and_replay(
     sites: &mut Sites,
     active: usize,
     (name, rate): (&str, usize),
     database: &Postgres,
     expected: &mut Numbers,
-) -> (u64, usize) {
+) -> u64 {
     // The old site writes only a part of its rest: the database puts later numbers off.
     let limit = rate * 5 / 8;
     database
@@ -85,7 +80,6 @@ fn lose_and_replay(
     database.sql("DROP FUNCTION refuse CASCADE").unwrap();
     expected.extend(loss.survived.clone());
     wait_written(sites, 1 - active, database, expected);
-    let repeats = remove_repeats(database, &loss.survived);
     let (written, before) = (rows(database), database.count("plant").unwrap());
     for (topic, survived) in &loss.survived {
         let all = expected.entry(topic.clone()).or_default();
@@ -101,22 +95,7 @@ fn lose_and_replay(
         sites.run(1 - active, &format!("flow replay plant --rest {} --yes", loss.file)).unwrap();
         assert_rows(database, expected);
     }
-    (database.count("plant").unwrap() - before, repeats)
-}
-
-/// A message of QoS 2 may survive in its publisher's partition and reach the flow's only behind the cut. If the lost site has
-/// written it, the other one writes it again. Removes and counts such rows, and no other repeats.
-fn remove_repeats(database: &Postgres, survived: &Numbers) -> usize {
-    let has_qos_2 = |topic: &str| topic.rsplit('/').nth(1).unwrap().parse::<usize>().unwrap() % 2 == 1;
-    let remove = |(topic, numbers): (&String, &Vec<usize>)| {
-        let last = numbers.last()?;
-        let statement = format!(
-            "WITH gone AS (DELETE FROM plant WHERE id IN (SELECT MAX(id) FROM plant WHERE topic = '{topic}' AND n <= {last} \
-             GROUP BY n HAVING COUNT(*) = 2) RETURNING n) SELECT n FROM gone"
-        );
-        Some(database.sql(&statement).unwrap().len())
-    };
-    survived.iter().filter(|(topic, _)| has_qos_2(topic)).filter_map(remove).sum()
+    database.count("plant").unwrap() - before
 }
 
 fn wait_written(sites: &Sites, active: usize, database: &Postgres, expected: &Numbers) {

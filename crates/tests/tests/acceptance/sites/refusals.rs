@@ -80,8 +80,10 @@ fn standby_that_was_given_up_is_not_promoted_on_the_arbiters_vote() {
     assert_refused(&sites, 0, "site leave --yes", "stop it for good, then add --standby-is-gone");
     sites.run(0, "site leave --yes --standby-is-gone").unwrap();
     sites.wait(1, "to know that nothing fences", |state| !state.is_fencing).unwrap();
-    assert_refused(&sites, 1, "site promote --yes", "no arbiter fences the other site");
     retain(&sites, 0, "of east");
+    sites.cut_link();
+    sites.wait(1, "to miss the other one", |state| state.other.is_none()).unwrap();
+    assert_refused(&sites, 1, "site promote --yes", "no arbiter fences the other site");
 }
 
 /// Both sites give the advice, and east is unharmed.
