@@ -7,9 +7,9 @@
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, mpsc};
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
@@ -17,6 +17,9 @@ use crate::pause;
 
 /// Bytes that go through at once.
 const PIECE_BYTES: usize = 4096;
+
+/// Pieces that a distant connection holds. With more, its sender waits.
+const PIECES_UNDER_WAY: usize = 4096;
 
 /// A relay to one address.
 pub struct Relay {
@@ -31,6 +34,8 @@ struct Shared {
     /// The port that it relays to, and the milliseconds for which each piece from there is kept back.
     to: u16,
     delay_ms: AtomicU64,
+    /// The milliseconds that bytes take in each direction, however many there are.
+    distance_ms: AtomicU64,
     over: AtomicBool,
     /// How often all connections were cut.
     cuts: AtomicU64,
@@ -57,6 +62,7 @@ impl Relay {
             rate: AtomicU64::new(0),
             to,
             delay_ms: AtomicU64::new(0),
+            distance_ms: AtomicU64::new(0),
             over: AtomicBool::new(false),
             cuts: AtomicU64::new(0),
             held: AtomicU32::new(NOBODY),
@@ -115,6 +121,11 @@ impl Relay {
         self.shared.delay_ms.store(milliseconds, Ordering::Relaxed);
     }
 
+    /// Connections that are opened from now on carry their bytes this much later, in both directions. Nothing holds or limits them.
+    pub fn set_distance(&self, milliseconds: u64) {
+        self.shared.distance_ms.store(milliseconds, Ordering::Relaxed);
+    }
+
     /// From now on so many bytes go through in a second, in each direction of a connection; 0 for no limit.
     pub fn limit(&self, bytes_per_second: u64) {
         self.shared.rate.store(bytes_per_second, Ordering::Relaxed);
@@ -140,7 +151,10 @@ fn join(near: &TcpStream, to: u16, shared: &Arc<Shared>) -> Option<[JoinHandle<(
         to.set_nodelay(true).ok()?;
         let (from, to, shared) = (from.try_clone().ok()?, to.try_clone().ok()?, shared.clone());
         let dialler = dialler.clone();
-        Some(thread::spawn(move || carry(&from, &to, &shared, &dialler)))
+        Some(thread::spawn(move || match shared.distance_ms.load(Ordering::Relaxed) {
+            0 => carry(&from, &to, &shared, &dialler),
+            milliseconds => carry_far(&from, &to, &shared, Duration::from_millis(milliseconds)),
+        }))
     };
     // The search takes long on a busy machine, so only a connection that may be held waits for it.
     let sought = dialler.clone();
@@ -206,6 +220,32 @@ fn carry(mut from: &TcpStream, mut to: &TcpStream, shared: &Shared, dialler: &Di
     }
     let _ = from.shutdown(Shutdown::Both);
     let _ = to.shutdown(Shutdown::Both);
+}
+
+/// As [`carry`], with many pieces on their way at once.
+fn carry_far(mut from: &TcpStream, mut to: &TcpStream, shared: &Shared, distance: Duration) {
+    let (sender, pieces) = mpsc::sync_channel::<(Instant, Vec<u8>)>(PIECES_UNDER_WAY);
+    thread::scope(|scope| {
+        scope.spawn(move || {
+            for (due_at, piece) in pieces {
+                rest(due_at.saturating_duration_since(Instant::now()));
+                to.write_all(&piece).ok()?;
+            }
+            to.shutdown(Shutdown::Both).ok()
+        });
+        let mut piece = [0; PIECE_BYTES];
+        while !shared.over.load(Ordering::Relaxed) {
+            let part = match from.read(&mut piece) {
+                Ok(count @ 1..) => piece.iter().take(count).copied().collect(),
+                Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => continue,
+                Ok(0) | Err(_) => break,
+            };
+            if sender.send((Instant::now() + distance, part)).is_err() {
+                break;
+            }
+        }
+        drop(sender);
+    });
 }
 
 #[allow(clippy::disallowed_methods)]

@@ -174,6 +174,11 @@ impl Sites {
         self.places().try_for_each(|place| self.site_mut(site).restart(place))
     }
 
+    /// Bytes between the sites take so long. Call it before their nodes start.
+    pub fn set_distance(&self, milliseconds: u64) {
+        self.link.iter().for_each(|relay| relay.set_distance(milliseconds));
+    }
+
     /// The directory of the arbiter's file.
     pub fn arbiter_dir(&self) -> PathBuf {
         self.site(0).dir().join("arbiter")

@@ -2,6 +2,7 @@
 #![allow(clippy::print_stdout)]
 
 mod fenced;
+mod figures;
 mod flow;
 mod link;
 mod lost;

@@ -1,6 +1,6 @@
 //! A site that is replaced while it runs, or stands still, acknowledges nothing after its successor has.
 //!
-//! Does not: stop the clocks of a majority, which is the known gap of D17. Needs `cc` for the library that stops clocks.
+//! Stopping the clocks of a majority is the known gap of D17, so it serves as the control. Needs `cc` for the library that stops clocks.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::FileExt;
@@ -37,6 +37,8 @@ enum Fault {
     StoppedAndLinked,
     /// It is isolated, and all seven processes stand still for a while during the promotion.
     AllStopped,
+    /// As `Stopped`, but the clocks of all its nodes stand still: the site ignores that its lease has ended.
+    LeaseIgnored,
 }
 
 #[test]
@@ -51,7 +53,16 @@ fn replaced_site_acknowledges_nothing() {
     fence("two_fences", SMALL, &[Fault::LinkCut, Fault::Stopped]);
 }
 
-/// The control of `site_fenced`: without a lease, its check finds a violation.
+/// The control of `site_fenced`: its check finds a violation.
+#[test]
+fn site_fenced_with_the_lease_ignored_is_reported() {
+    let late = Pair::start("lease_ignored", SINGLE).replace(0, Fault::LeaseIgnored, false);
+    assert!(late > 0, "two sites have acknowledged, and the check has not noticed");
+    println!(
+        "site_fenced_with_the_lease_ignored_is_reported: violation: {late} acknowledgements under the old term"
+    );
+}
+
 #[test]
 fn site_fenced_by_a_false_word_is_reported() {
     let mut pair = Pair::start("no_fence", Plan { has_arbiter: false, ..SINGLE });
@@ -118,11 +129,12 @@ impl Pair {
         let (new, probes) = (1 - old, [0, 1].map(|site| Probes::start(&self.sites, site)));
         wait_for("acknowledgements at every node", || probes[old].are_all_served().then_some(())).unwrap();
         let control_leader = leader(self.sites.site(old), 0);
-        let is_stopped = matches!(fault, Fault::Stopped | Fault::StoppedAndLinked);
+        let is_stopped = matches!(fault, Fault::Stopped | Fault::StoppedAndLinked | Fault::LeaseIgnored);
+        let ignores_lease = matches!(fault, Fault::LeaseIgnored);
         match fault {
             Fault::Isolated | Fault::AllStopped => self.sites.isolate(old),
             Fault::LinkCut => self.sites.cut_link(),
-            Fault::Stopped | Fault::StoppedAndLinked => self.signal(old, "STOP"),
+            Fault::Stopped | Fault::StoppedAndLinked | Fault::LeaseIgnored => self.signal(old, "STOP"),
         }
         let stopped_at = Instant::now();
         // No process can take back an answer that it was about to write when it was stopped. That is like a late packet.
@@ -138,15 +150,17 @@ impl Pair {
         }
         self.sites.wait(new, "to serve", |state| state.serves).unwrap();
         let first = wait_for("an acknowledgement under the new term", || probes[new].first()).unwrap();
-        if matches!(fault, Fault::Stopped) {
+        if matches!(fault, Fault::Stopped | Fault::LeaseIgnored) {
             self.sites.isolate(old);
         }
         if is_stopped {
-            self.set_back(old, control_leader, stopped_at.elapsed());
+            for place in self.sites.places().filter(|place| ignores_lease || *place == control_leader) {
+                self.set_back(old, place, stopped_at.elapsed());
+            }
             self.signal(old, "CONT");
         }
         let_pass(Duration::from_secs(2));
-        if is_forced {
+        if is_forced || ignores_lease {
             wait_for("the old site to go on", || (probes[old].count_after(first, since) > 0).then_some(()))
                 .unwrap();
         }

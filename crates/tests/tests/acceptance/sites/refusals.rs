@@ -50,6 +50,32 @@ fn unfit_standbys_are_refused_and_a_fit_one_follows() {
 }
 
 #[test]
+fn site_with_wrong_peers_or_authority_says_so_and_stays_empty() {
+    let mut sites = Sites::prepare("wrong_peers", SINGLE).unwrap();
+    sites.restart(0).unwrap();
+    sites.wait(0, "to be new", |state| state.role == SiteRole::New && state.has_quorum).unwrap();
+    sites.run(0, "site promote --yes").unwrap();
+    retain(&sites, 0, "of east");
+    let [of_east, fit] = [0, 1].map(|site| std::fs::read_to_string(sites.site(site).config_file(0)).unwrap());
+    let line = |text: &str, key| text.lines().rfind(|line| line.starts_with(key)).unwrap().to_owned();
+    let replaced = |text: &str, key| text.replace(&line(text, key), &line(&of_east, key));
+    let no_site = format!("peers = [\"{}\"]", sites.site(0).node(0).admin);
+    for (wrong, advice) in [
+        (replaced(&fit, "ca_file"), "see site.ca_file"),
+        (replaced(&replaced(&fit, "ca_file"), "peers"), "site.peers names a node of this cluster"),
+        (fit.replace(&line(&fit, "peers"), &no_site), &sites.site(0).node(0).admin.clone()),
+    ] {
+        sites.site(1).configure(0, |_| wrong).unwrap();
+        sites.restart(1).unwrap();
+        let state =
+            sites.wait(1, advice, |state| state.problems.iter().any(|problem| problem.contains(advice)));
+        assert_eq!(state.unwrap().role, SiteRole::New, "{advice}");
+        assert_eq!(retained(&sites, 0), "of east");
+        empty_west(&mut sites, &fit);
+    }
+}
+
+#[test]
 fn arbiter_that_lost_its_file_fences_nothing_and_says_so() {
     let mut sites = Sites::start("blank_arbiter", SINGLE).unwrap();
     retain(&sites, 0, "of east");
