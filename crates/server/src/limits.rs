@@ -572,7 +572,8 @@ pub const SITE_KEEP_FREE_BYTES: u64 = 512 * 1024 * 1024;
 /// How long a partition may take to answer with entries of a rest before it is asked again.
 pub const REST_ASK_AGAIN: Duration = Duration::from_millis(500);
 
-/// Distinct messages of a rest among which copies are recognised: 400 MB at worst. Later copies are not marked as such.
+/// Lines of a rest among which copies are recognised: about 45 bytes each, and twice that if all have one publisher and topic.
+/// Later copies are not marked as such.
 pub const REST_MESSAGES_KNOWN_MAX: usize = 8_000_000;
 
 /// Free bytes that new segments of the log leave: checkpoints must go on when the log cannot, or it never gets shorter.

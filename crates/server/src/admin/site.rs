@@ -3,6 +3,7 @@
 //! Owns: the translation, the advice, and the metrics. Does not: decide or wait; a change is answered when control has recorded it.
 //! See: docs/operations/sites.md.
 
+mod copies;
 pub mod fill;
 pub mod rest;
 

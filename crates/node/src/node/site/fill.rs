@@ -111,7 +111,8 @@ impl Node {
         };
         let has_written = here.mode == Mode::Writing || here.reign.ended;
         Ok(match has_written {
-            true if there.parent == here.reign.term => there.cut.clamp(here.reign.cut, here.position),
+            // The replica here may still be behind the cut, as it is right after a start.
+            true if there.parent == here.reign.term => there.cut.max(here.reign.cut),
             // The other site has never followed this reign.
             true => here.reign.cut,
             false => here.position,

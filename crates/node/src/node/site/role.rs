@@ -114,9 +114,12 @@ impl Node {
 
     /// An active site that has given this one up needs no lease, so the arbiter's vote no longer fences it.
     pub(super) fn note_given_up(&mut self, theirs: &Standing) {
-        let is_given_up = theirs.role.serves() && theirs.partner.is_none() && self.leads.contains(&CONTROL);
-        if let Some(ours) =
-            self.standing().filter(|ours| is_given_up && ours.is_arbitrated && !ours.role.serves())
+        if !theirs.role.serves() || theirs.partner.is_some() || self.role().is_none_or(Role::serves) {
+            return;
+        }
+        // Its last report that fitted still says that it needs a lease.
+        self.site.other = None;
+        if let Some(ours) = self.standing().filter(|ours| ours.is_arbitrated && self.leads.contains(&CONTROL))
         {
             self.steer_to(SiteCommand::Arbitrate { term: ours.term, on: false });
         }

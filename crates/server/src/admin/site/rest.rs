@@ -1,10 +1,9 @@
 //! `POST /v1/site/rest`: the messages that a fenced site has committed and the active site lacks.
 //!
-//! Owns: the two walks over the logs, and which line is a copy. Does not: know a line's form; `quorate_flow::rest` does.
+//! Owns: the walks over the logs. Does not: know a line's form, or which one is a copy; see `quorate_flow::rest` and `copies`.
 //! Invariants: nothing is sent before all of the rest was read once; only a whole answer ends with an empty line.
-//! Limits: `REST_MESSAGES_KNOWN_MAX`. See: docs/operations/sites.md.
+//! See: docs/operations/sites.md.
 
-use std::collections::{HashMap, HashSet};
 use std::io;
 
 use axum::Extension;
@@ -18,17 +17,17 @@ use quorate_codec::PublishProperties;
 use quorate_flow::message::Message;
 use quorate_flow::position::{History, Position};
 use quorate_flow::rest::RestLine;
-use quorate_state::hash::stable_hash;
 use quorate_state::site::{RestMessage, RestReader};
 use quorate_state::{GroupId, LogIndex, Timestamp};
 use tokio::sync::mpsc;
 
+use super::copies::{Plan, Survey};
 use super::{refused, status};
 use crate::admin::error::ApiError;
 use crate::admin::http::ConnectionDeadline;
 use crate::admin::state::AdminState;
 use crate::inbox::question::look;
-use crate::limits::{BACKUP_PIECE_MAX, REST_MESSAGES_KNOWN_MAX};
+use crate::limits::BACKUP_PIECE_MAX;
 use crate::process::clock::unix_ms;
 
 /// Pieces of the answer made ahead of whoever takes them.
@@ -39,15 +38,8 @@ struct Walk {
     group: GroupId,
     after: LogIndex,
     reader: RestReader,
-}
-
-/// Tells a message from its copies. A node gives each matching partition the same bytes.
-#[derive(Default)]
-struct Copies {
-    /// Messages that a partition has taken to pass them on. What is passed on without that has survived at the other site.
-    passed_on: HashSet<u64>,
-    /// How often a message has a line that is no copy, and how often the partition that was read last has it.
-    seen: HashMap<u64, (u32, GroupId, u32)>,
+    /// See [`Plan::is_copy`].
+    place: usize,
 }
 
 /// The messages that only this fenced site has, as JSON Lines.
@@ -63,20 +55,23 @@ pub async fn rest(
     let cuts =
         look(&admin.inbox, |node, _| groups.map(|group| Ok((group, node.rest_begin(group)?))).collect());
     let cuts: Result<Vec<(GroupId, LogIndex)>, String> = cuts.await?;
-    let (cuts, mut copies) = (cuts.map_err(refused)?, Copies::default());
+    let (cuts, mut survey) = (cuts.map_err(refused)?, Survey::default());
     for mut walk in cuts.iter().map(Walk::from) {
         while let Some((messages, _)) = walk.next(&admin).await? {
             deadline.extend(BACKUP_PIECE_MAX);
-            messages.iter().for_each(|message| copies.note(message));
+            messages.iter().for_each(|message| survey.note(walk.group, message));
         }
     }
     let (sender, pieces) = mpsc::channel(PIECES_AHEAD);
     // It ends with the answer: nobody takes its next piece then.
     tokio::spawn(async move {
-        for mut walk in cuts.iter().map(Walk::from) {
-            while let Some((messages, time)) = walk.next(&admin).await.ok()? {
-                deadline.extend(BACKUP_PIECE_MAX);
-                sender.send(copies.lines(messages, (history, walk.group), time)).await.ok()?;
+        let plan = tokio::task::spawn_blocking(|| survey.finish()).await.ok()?;
+        for number in 0..=plan.last_walk() {
+            for mut walk in cuts.iter().map(Walk::from) {
+                while let Some((messages, time)) = walk.next(&admin).await.ok()? {
+                    deadline.extend(BACKUP_PIECE_MAX);
+                    sender.send(walk.lines(messages, (&plan, number), history, time)).await.ok()?;
+                }
             }
         }
         sender.send(Bytes::from_static(b"\n")).await.ok()
@@ -89,7 +84,7 @@ pub async fn rest(
 
 impl From<&(GroupId, LogIndex)> for Walk {
     fn from(&(group, after): &(GroupId, LogIndex)) -> Walk {
-        Walk { group, after, reader: RestReader::default() }
+        Walk { group, after, reader: RestReader::default(), place: 0 }
     }
 }
 
@@ -120,38 +115,18 @@ impl Walk {
         }
         Ok((!rest.entries.is_empty()).then_some((messages, rest.time)))
     }
-}
 
-impl Copies {
-    fn note(&mut self, message: &RestMessage) {
-        if message.via.is_none() && !message.fans_out && self.passed_on.len() < REST_MESSAGES_KNOWN_MAX {
-            self.passed_on.insert(stable_hash(&message.encoded));
-        }
-    }
-
-    /// Whether a message is a copy; `None` if it is no part of the rest.
-    fn is_copy(&mut self, message: &RestMessage, group: GroupId) -> Option<bool> {
-        let hash = stable_hash(&message.encoded);
-        if message.via.is_some() {
-            return self.passed_on.contains(&hash).then_some(true);
-        }
-        if self.seen.len() >= REST_MESSAGES_KNOWN_MAX && !self.seen.contains_key(&hash) {
-            return Some(false);
-        }
-        let (written, last, here) = self.seen.entry(hash).or_insert((0, group, 0));
-        *here = if std::mem::replace(last, group) == group { *here + 1 } else { 1 };
-        Some(std::mem::replace(written, (*written).max(*here)) >= *here)
-    }
-
+    /// The lines that one of the later walks writes for these messages.
     fn lines(
         &mut self,
         messages: Vec<RestMessage>,
-        (history, group): (History, GroupId),
+        (plan, number): (&Plan, u16),
+        history: History,
         now: Timestamp,
     ) -> Bytes {
-        let mut out = Vec::new();
+        let (group, mut out) = (self.group, Vec::new());
         for found in messages {
-            let Some(is_copy) = self.is_copy(&found, group) else { continue };
+            let Some(is_copy) = plan.is_copy((number, group), &mut self.place, &found) else { continue };
             let RestMessage { position, stamp, fans_out, message, .. } = found;
             let mut more = PublishProperties::decode_forwarded(&message.properties).unwrap_or_default();
             let at_ms = unix_ms().saturating_sub(now.0.saturating_sub(stamp.0));
@@ -170,7 +145,8 @@ impl Copies {
                 history,
                 partition: group.0,
                 publisher: message.publisher,
-                is_routed: fans_out,
+                // A flow takes its partition's lines of the first walk, which are in the order of the log.
+                is_routed: fans_out && number == 0,
                 is_copy,
                 message: whole,
             }
