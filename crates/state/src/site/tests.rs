@@ -4,13 +4,17 @@ use std::fmt::Debug;
 
 use super::apply::{Follow, apply_step};
 use super::*;
-use crate::command::{Command, Identity, Message, NodeRecord, RouteTarget, SessionExpiry, Voucher, Will};
+use crate::command::{
+    Command, Identity, Message, NodeRecord, PublishTarget, RouteTarget, SessionExpiry, Voucher, Will,
+};
 use crate::control::{ClusterConfig, Control, LEVEL, NodeStatus, PASSIVE_SITE};
 use crate::effect::{Effect, Reply};
 use crate::entry::BatchBuilder;
 use crate::field::Field;
 use crate::ids::{SiteId, WillId};
 use crate::machine::Machine;
+use crate::once::{Once, OnceHash};
+use crate::outbox::OutboxItem;
 use crate::partition::Partition;
 use crate::testing::*;
 
@@ -589,4 +593,27 @@ fn steps_and_what_they_carry_read_back() {
         ..Standing::new()
     });
     assert!(Step::of_bytes(&Bytes::from_static(&[0])).is_err(), "no step has the tag 0");
+}
+
+#[test]
+fn message_keeps_its_origin_through_a_promotion_and_later_ones_have_the_new_term() {
+    let to = GroupId(5);
+    let pass_on = |site: &mut Site<Partition>, stream, number: u8| {
+        let once = Once { hash: OnceHash([number; 12]), lifetime_s: 60, elsewhere: 0, holds: None };
+        let targets = vec![PublishTarget { group: to, store_retained: false, fan_out: true }];
+        site.group
+            .run_from(stream, &[Command::PublishIdentified { once, targets, message: message("u", "x") }]);
+    };
+    let (mut east, mut west) = partitions();
+    pass_on(&mut east, STREAM, 1);
+    west.follow(&mut east);
+    west.turn(SECOND, Turn::Take(Start::Unplanned));
+    pass_on(&mut west, second_stream(), 2);
+    let heads =
+        west.group.machine.group_state().outboxes.from(to, StreamSeq(1)).map(|(_, item)| match item {
+            OutboxItem::Message { head, .. } => Origin::decode(&head.slice(2..)),
+            OutboxItem::Command(_) => None,
+        });
+    let origin = |term, seq| Some(Origin { group: GROUP, term, seq: StreamSeq(seq) });
+    assert_eq!(heads.collect::<Vec<_>>(), [origin(FIRST, 1), origin(SECOND, 2)]);
 }

@@ -4,9 +4,10 @@ use super::*;
 use crate::command::{Identity, Voucher};
 use crate::flow::{FlowBacklog, FlowKind, FlowSession, FlowTerms};
 use crate::hash::client_hash;
-use crate::ids::{CONTROL, GroupId, MessagePosition, StreamId, StreamSeq};
+use crate::ids::{CONTROL, GroupId, MessagePosition, SiteTerm, StreamId, StreamSeq};
 use crate::limits::BRIDGE_WINDOW_MAX;
 use crate::partition::FLOW_SESSION;
+use crate::site::Origin;
 
 pub(super) const FLOW: &str = "flow/f";
 
@@ -386,4 +387,27 @@ fn only_a_reset_frees_the_packet_ids_of_a_worker() {
     group.one(note(held, "b", true));
     restart(&mut group, &mut store);
     assert_eq!(replies(&group.one(publish)), []);
+}
+
+#[test]
+fn only_a_table_is_told_the_origin_and_it_survives_a_restart() {
+    let origin = Origin { group: GroupId(5), term: SiteTerm(2), seq: StreamSeq(1) };
+    for (terms, is_told) in [(terms(&["a"]), true), (bridge(&["a"], true), false)] {
+        let (mut group, mut store) = (new(), Store::new());
+        set(&mut group, Some(terms));
+        let forward =
+            Command::Forward { origin, message: message("a", "far"), store_retained: false, fan_out: true };
+        group.run_from(StreamId::Group(origin.group), &[forward]);
+        group.one(publish("a", "near"));
+        restart(&mut group, &mut store);
+        let effects = group.one(worker(1));
+        assert_eq!(group.payloads(&effects), ["far", "near"]);
+        let sent = deliveries(&effects);
+        assert_eq!([sent[0].tells_origin, sent[1].tells_origin], [is_told, false]);
+        let before = Origin::before(sent[0].message);
+        assert_eq!(
+            Origin::decode(&group.entries[&before.index].slice(before.offset as usize..)),
+            Some(origin)
+        );
+    }
 }

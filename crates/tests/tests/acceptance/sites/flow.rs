@@ -1,5 +1,6 @@
 //! A flow into PostgreSQL continues by itself after both kinds of switch, and a replay of the rest adds only what is missing.
 
+use quorate_tests::Cluster;
 use quorate_tests::flows::{Database, Postgres};
 use quorate_tests::sites::{Plan, Sites};
 
@@ -76,7 +77,8 @@ fn lose_and_replay(
              CREATE TRIGGER refuse BEFORE INSERT ON plant FOR EACH ROW EXECUTE FUNCTION refuse()"
         ))
         .unwrap();
-    let loss = lose(sites, active, name, rate, rate / 4);
+    let witness = neighbour_of_flow(sites.site(active), &name.replace('/', "-"));
+    let loss = lose(sites, active, (name, &witness), rate, rate / 4);
     database.sql("DROP FUNCTION refuse CASCADE").unwrap();
     expected.extend(loss.survived.clone());
     wait_written(sites, 1 - active, database, expected);
@@ -96,6 +98,16 @@ fn lose_and_replay(
         assert_rows(database, expected);
     }
     database.count("plant").unwrap() - before
+}
+
+/// A client identifier with the flow's partition. Each partition has a cut of its own, so no other one has the same messages.
+fn neighbour_of_flow(cluster: &Cluster, prefix: &str) -> String {
+    let partition = cluster.flow_status("plant").unwrap().partition;
+    let is_neighbour = |id: &String| {
+        let (_, body) = cluster.get(0, &format!("/v1/sessions/{id}")).unwrap();
+        serde_json::from_str::<serde_json::Value>(&body).unwrap()["partition"] == partition
+    };
+    (0..1000).map(|number| format!("{prefix}-witness-{number}")).find(is_neighbour).unwrap()
 }
 
 fn wait_written(sites: &Sites, active: usize, database: &Postgres, expected: &Numbers) {

@@ -40,8 +40,8 @@ fn lose_in_turn(test: &str, plan: Plan, rounds: usize, rate: usize) {
     let (mut survived, mut missing, mut saved) = (0, 0, 0);
     for round in 0..rounds {
         // In every third round the link works until the end.
-        let loss =
-            lose(&mut sites, round % 2, &format!("lost/{round}"), rate, [rate / 5, rate / 50, 0][round % 3]);
+        let names = (&*format!("lost/{round}"), &*format!("lost-{round}"));
+        let loss = lose(&mut sites, round % 2, names, rate, [rate / 5, rate / 50, 0][round % 3]);
         (survived, missing, saved) =
             (survived + count(&loss.survived), missing + loss.missing, saved + count(&loss.rest));
     }
@@ -56,12 +56,18 @@ fn lose_in_turn(test: &str, plan: Plan, rounds: usize, rate: usize) {
 }
 
 /// Kills the active site under a load below `name`, promotes the other one, and lets the first rejoin. Before the kill the link
-/// is cut for `unshipped` messages of each publisher.
-pub fn lose(sites: &mut Sites, active: usize, name: &str, rate: usize, unshipped: usize) -> Loss {
-    let (standby, id, filter) = (1 - active, name.replace('/', "-"), format!("{name}/#"));
+/// is cut for `unshipped` messages of each publisher. `id` is the client that shows what has survived in its partition.
+pub fn lose(
+    sites: &mut Sites,
+    active: usize,
+    (name, id): (&str, &str),
+    rate: usize,
+    unshipped: usize,
+) -> Loss {
+    let (standby, filter) = (1 - active, format!("{name}/#"));
     // It stays offline, so it gets only what the other site has.
     let witness = |sites: &Sites, site| {
-        Device::start_with(&id, &sites.site(site).ports_from(0), &[&filter], 1000).unwrap()
+        Device::start_with(id, &sites.site(site).ports_from(0), &[&filter], 1000).unwrap()
     };
     drop(witness(sites, active));
     sites.wait_equal().unwrap();
