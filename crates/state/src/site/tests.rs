@@ -11,6 +11,7 @@ use crate::control::{ClusterConfig, Control, LEVEL, NodeStatus, PASSIVE_SITE};
 use crate::effect::{Effect, Reply};
 use crate::entry::BatchBuilder;
 use crate::field::Field;
+use crate::group_state::Apply;
 use crate::ids::{SiteId, WillId};
 use crate::machine::Machine;
 use crate::once::{Once, OnceHash};
