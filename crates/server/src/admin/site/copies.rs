@@ -44,12 +44,15 @@ struct Seen {
 
 impl Survey {
     pub(super) fn note(&mut self, group: GroupId, found: &RestMessage) {
-        if found.via.is_some() || self.seen.len() >= REST_MESSAGES_KNOWN_MAX {
+        if found.via.is_some() {
             return;
         }
         let (hash, message) = (stable_hash(&found.encoded), &found.message);
-        if !found.fans_out {
+        if !found.fans_out && self.plan.passed_on.len() < REST_MESSAGES_KNOWN_MAX {
             self.plan.passed_on.insert(hash);
+        }
+        if self.seen.len() >= REST_MESSAGES_KNOWN_MAX {
+            return;
         }
         let series = self.hasher.hash_one((message.publisher, message.topic.as_str(), message.qos as u8));
         let walks = self.plan.walks.entry(group).or_default();
