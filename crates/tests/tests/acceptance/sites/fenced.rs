@@ -137,6 +137,10 @@ impl Pair {
             Fault::Stopped | Fault::StoppedAndLinked | Fault::LeaseIgnored => self.signal(old, "STOP"),
         }
         let stopped_at = Instant::now();
+        // At once: news of the promotion would wait in its sockets, and fence it without the lease's help.
+        if matches!(fault, Fault::Stopped | Fault::LeaseIgnored) {
+            self.sites.isolate(old);
+        }
         // No process can take back an answer that it was about to write when it was stopped. That is like a late packet.
         let since = if is_stopped { stopped_at } else { begun_at };
         self.sites
@@ -150,9 +154,6 @@ impl Pair {
         }
         self.sites.wait(new, "to serve", |state| state.serves).unwrap();
         let first = wait_for("an acknowledgement under the new term", || probes[new].first()).unwrap();
-        if matches!(fault, Fault::Stopped | Fault::LeaseIgnored) {
-            self.sites.isolate(old);
-        }
         if is_stopped {
             for place in self.sites.places().filter(|place| ignores_lease || *place == control_leader) {
                 self.set_back(old, place, stopped_at.elapsed());
