@@ -48,18 +48,18 @@ impl Node {
             .and_then(|group| group.machine().partition())
             .map(|partition| partition.identifiers(deliver.session, deliver.identifiers).to_vec())
             .unwrap_or_default();
-        let message = if deliver.received {
-            None
-        } else {
-            let message = self.body(group, deliver.message).and_then(|body| Message::decode(&body).ok());
-            if message.is_none() {
+        let (mut message, mut origin) = (None, None);
+        if !deliver.received {
+            message = self.body(group, deliver.message).and_then(|body| Message::decode(&body).ok());
+            if deliver.tells_origin {
+                origin = self.body(group, Origin::before(deliver.message)).as_ref().and_then(Origin::decode);
+            }
+            if message.is_none() || origin.is_some() != deliver.tells_origin {
                 // The message stays in flight: the next resync of this session tries again.
                 self.actions.push_back(Action::Note(Note::BodyUnreadable(group, deliver.message.index)));
                 return;
             }
-            message
-        };
-        let origin = deliver.tells_origin.then(|| self.body(group, Origin::before(deliver.message)));
+        }
         let delivery = SessionDelivery {
             seq: deliver.seq,
             packet_id: deliver.packet_id,
@@ -69,7 +69,7 @@ impl Node {
             identifiers,
             expiry_s: deliver.expiry_s,
             position: (deliver.tells_position && !deliver.received).then(|| deliver.message.position()),
-            origin: origin.flatten().as_ref().and_then(Origin::decode),
+            origin,
             message,
         };
         let bytes = delivery.message.as_ref().map_or(0, |message| message.payload.len()) + 64;
