@@ -84,7 +84,10 @@ impl Plan {
         found: &RestMessage,
     ) -> Option<bool> {
         if found.via.is_some() {
-            return (walk == 0 && self.passed_on.contains(&stable_hash(&found.encoded))).then_some(true);
+            // Beyond the limit it cannot be told, and a line too many is better than a lost one.
+            let is_lost = self.passed_on.len() >= REST_MESSAGES_KNOWN_MAX
+                || self.passed_on.contains(&stable_hash(&found.encoded));
+            return (walk == 0 && is_lost).then_some(true);
         }
         let planned = self.walks.get(&group).and_then(|walks| walks.get(*place)).copied().unwrap_or(Some(0));
         *place += 1;
