@@ -37,7 +37,7 @@ pub struct FlowStatus {
     pub partition: u32,
     /// The cluster's history, in 16 hexadecimal digits.
     pub history: String,
-    /// The histories from which the cluster was restored, the parent first.
+    /// The histories that a restore or a promotion has left, the parent first.
     pub ancestors: Vec<Ancestor>,
     /// What waits for it; absent when its partition does not answer, or has lost its session.
     pub backlog: Option<FlowBacklog>,

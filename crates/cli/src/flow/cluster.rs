@@ -51,7 +51,7 @@ pub fn acknowledged(status: &FlowStatus) -> Option<(History, Position)> {
     Some((status.history.parse().ok()?, position.unwrap_or(Position::START)))
 }
 
-/// The histories from which the cluster was restored, the parent first.
+/// The histories that a restore or a promotion has left, the parent first.
 pub fn ancestors(status: &FlowStatus) -> Outcome<Vec<Cut>> {
     let cut = |ancestor: &Ancestor| {
         Ok(Cut {
