@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_state::field::Field;
 use quorate_state::site::{Location, Progress, Step};
 use quorate_state::{
-    BatchView, CONTROL, ClusterConfig, Control, DecodeError, Effect, GroupId, LogIndex, OutboxItem,
+    Awaited, BatchView, CONTROL, ClusterConfig, Control, DecodeError, Effect, GroupId, LogIndex, OutboxItem,
     Partition, PartitionConfig, Reply, StreamId, StreamSeq, Timestamp,
 };
 
@@ -167,6 +167,11 @@ impl Machine {
     /// What another group is known to have applied, and the last command for it, also while a backup holds the outboxes.
     pub fn outbox_span(&self, to: GroupId) -> (StreamSeq, StreamSeq) {
         both!(self, machine => machine.outbox_span(to))
+    }
+
+    /// The last commands for a group that hold something up.
+    pub fn outbox_awaited(&self, to: GroupId) -> Awaited {
+        both!(self, machine => machine.outbox_awaited(to))
     }
 
     /// Records changed since the last call.

@@ -736,6 +736,7 @@ impl Node {
         self.tick_disk(now);
         self.tick_times(now);
         self.tick_site(now);
+        self.tick_outboxes();
         let due: Vec<GroupId> =
             self.groups.values().filter(|group| group.checkpoint_due()).map(Group::id).collect();
         for group in due {

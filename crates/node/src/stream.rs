@@ -13,7 +13,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use quorate_state::{NodeId, Reply, StreamId, StreamSeq};
+use quorate_state::{Awaited, NodeId, Reply, StreamId, StreamSeq};
 
 use crate::durable::Durable;
 
@@ -197,9 +197,29 @@ pub struct OutboxStream {
     target: Option<NodeId>,
     progress_at: Duration,
     hold_until: Duration,
+    /// Set while the stream moves in steps.
+    step: Option<Step>,
+}
+
+/// What an [`OutboxStream`] had to do when its present step began.
+#[derive(Clone, Copy, Debug)]
+struct Step {
+    last: StreamSeq,
+    applied: u64,
 }
 
 impl OutboxStream {
+    /// Begins a step, with `last` as the last command there is: newer commands and news wait for the next one, unless they hold
+    /// something up. `None` lets everything go at once again.
+    pub fn step_to(&mut self, last: Option<StreamSeq>) {
+        self.step = last.map(|last| Step { last, applied: self.applied });
+    }
+
+    /// The last command that is worth a piece now, when `last` is the last there is.
+    pub fn last_due(&self, last: StreamSeq, awaited: Awaited) -> StreamSeq {
+        self.step.map_or(last, |step| step.last.max(awaited.sent).min(last))
+    }
+
     /// From where to read the outbox for the next piece to `leader`; `None` while a refusal is fresh.
     pub fn read_from(&mut self, leader: NodeId, now: Duration) -> Option<StreamSeq> {
         if now < self.hold_until {
@@ -272,13 +292,14 @@ impl OutboxStream {
     }
 
     /// Whether [`OutboxStream::take_news`] has some.
-    pub fn has_news(&self) -> bool {
+    pub fn has_news(&self, awaited: Awaited) -> bool {
         self.applied > self.reported
+            && self.step.is_none_or(|step| step.applied.max(awaited.applied.0) > self.reported)
     }
 
     /// Up to where the group may forget its outbox, if that is news since it was last asked.
-    pub fn take_news(&mut self) -> Option<StreamSeq> {
-        if !self.has_news() {
+    pub fn take_news(&mut self, awaited: Awaited) -> Option<StreamSeq> {
+        if !self.has_news(awaited) {
             return None;
         }
         self.reported = self.applied;

@@ -366,6 +366,14 @@ pub(crate) fn publish_head(store_retained: bool, fan_out: bool) -> [u8; 2] {
     [tag::PUBLISH, store_retained | fan_out]
 }
 
+/// Whether the command that begins so retains its message; `None` unless it is a [`Command::Publish`] or a [`Command::Forward`].
+pub(crate) fn head_retains(head: &[u8]) -> Option<bool> {
+    match head {
+        [tag::PUBLISH | tag::FORWARD, flags, ..] => Some(flags & PUBLISH_STORE_RETAINED != 0),
+        _ => None,
+    }
+}
+
 /// What comes before the message in an encoded [`Command::Forward`].
 pub(crate) fn put_forward_head(out: &mut BytesMut, origin: Origin, store_retained: bool, fan_out: bool) {
     let [_, flags] = publish_head(store_retained, fan_out);

@@ -68,7 +68,7 @@ pub use effect::{Effect, Reply};
 pub use entry::{BatchBuilder, BatchView};
 pub use ids::*;
 pub use machine::Machine;
-pub use outbox::OutboxItem;
+pub use outbox::{Awaited, OutboxItem};
 pub use partition::{
     Counts, FLOW_SESSION, FlowDetail, InflightDetail, NO_SESSION, OldestInflight, Partition, SessionDetail,
     SessionInfo, SessionRef, ShareInfo, ShareMemberInfo,

@@ -138,6 +138,12 @@ macro_rules! machine {
                 self.state.outboxes.positions(to)
             }
 
+            /// The last commands for another group that hold something up.
+            #[must_use]
+            pub fn outbox_awaited(&self, to: GroupId) -> crate::Awaited {
+                self.state.outboxes.awaited(to)
+            }
+
             /// Groups that have not applied all that is for them.
             pub fn outbox_destinations(&self) -> impl Iterator<Item = GroupId> {
                 self.state.outboxes.destinations()

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::command::Command;
+use crate::encode::head_retains;
 use crate::ids::{GroupId, LogIndex, MessageRef, ShareId, StreamSeq};
 use crate::limits::{OUTBOX_BYTES_MAX, OUTBOX_MESSAGES_MAX};
 use crate::wire::{DecodeError, Reader};
@@ -31,6 +32,15 @@ pub enum OutboxItem {
         /// The rest.
         message: MessageRef,
     },
+}
+
+/// The last commands of an outbox that hold something up. Its other commands are messages whose publishers have their answers.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct Awaited {
+    /// An answer or a share group's window waits until this one is sent.
+    pub sent: StreamSeq,
+    /// A publisher waits until the group knows that this one is applied: it retains a message.
+    pub applied: StreamSeq,
 }
 
 /// First byte of the record of an [`OutboxItem::Message`]; no command begins with it.
@@ -89,6 +99,8 @@ struct Outbox {
     items: VecDeque<OutboxItem>,
     /// Bytes of the messages that items refer to.
     message_bytes: u64,
+    /// Not stored: the items tell it again.
+    awaited: Awaited,
     /// The checkpoint has the items after `stored_from`, up to `stored_to`.
     stored_from: StreamSeq,
     stored_to: StreamSeq,
@@ -105,8 +117,18 @@ impl Outbox {
 
     fn push(&mut self, item: OutboxItem) -> StreamSeq {
         self.message_bytes += item.message().map_or(0, |message| u64::from(message.bytes));
+        let retains = match &item {
+            OutboxItem::Command(_) => None,
+            OutboxItem::Message { head, .. } => head_retains(head),
+        };
         self.items.push_back(item);
-        self.last()
+        let seq = self.last();
+        match retains {
+            None => self.awaited.sent = seq,
+            Some(true) => self.awaited = Awaited { sent: seq, applied: seq },
+            Some(false) => {}
+        }
+        seq
     }
 
     fn head_record(&self) -> Vec<u8> {
@@ -203,6 +225,11 @@ impl Outboxes {
         self.0.get(&to).map_or_else(Default::default, |outbox| (outbox.applied, outbox.last()))
     }
 
+    /// The last commands for a destination that hold something up.
+    pub(crate) fn awaited(&self, to: GroupId) -> Awaited {
+        self.0.get(&to).map(|outbox| outbox.awaited).unwrap_or_default()
+    }
+
     /// Messages that some outbox refers to.
     pub(crate) fn messages(&self) -> impl Iterator<Item = MessageRef> {
         self.0.values().flat_map(|outbox| &outbox.items).filter_map(OutboxItem::message)
@@ -285,6 +312,7 @@ impl Outboxes {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::encode::publish_head;
     use crate::ids::{Incarnation, NodeId};
 
     fn command(number: u64) -> Command {
@@ -325,6 +353,19 @@ mod tests {
         outboxes.push_message(to, Bytes::new(), large);
         outboxes.applied(to, StreamSeq(3));
         assert!(!outboxes.has_room(to), "a few large messages fill it too");
+    }
+
+    #[test]
+    fn only_a_message_that_is_not_retained_holds_nothing_up() {
+        let (mut outboxes, to) = (Outboxes::default(), GroupId(4));
+        let head = |retains| Bytes::copy_from_slice(&publish_head(retains, true));
+        outboxes.push_message(to, head(false), message(1));
+        assert_eq!(outboxes.awaited(to), Awaited::default());
+        let retained = outboxes.push_message(to, head(true), message(2));
+        assert_eq!(outboxes.awaited(to), Awaited { sent: retained, applied: retained });
+        let other = outboxes.push(to, &command(3));
+        outboxes.push_message(to, head(false), message(4));
+        assert_eq!(outboxes.awaited(to), Awaited { sent: other, applied: retained });
     }
 
     #[test]

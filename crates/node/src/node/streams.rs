@@ -110,6 +110,16 @@ impl Node {
         }
     }
 
+    /// A standby follows entries that depend on each other one commit after another, and so hardly gains on groups that exchange
+    /// commands all the time. While it is behind, they do so once in a tick, and it follows each tick's worth together.
+    pub(super) fn tick_outboxes(&mut self) {
+        let is_in_steps = self.standby_is_behind();
+        for ((from, to), outbox) in &mut self.outboxes {
+            let group = self.groups.get(from).filter(|_| is_in_steps);
+            outbox.step_to(group.map(|group| group.machine().outbox_last(*to)));
+        }
+    }
+
     pub(super) fn send_streams(&mut self, now: Duration) {
         let stream_id = self.stream_id();
         let targets: Vec<(GroupId, NodeId)> = self
@@ -140,6 +150,10 @@ impl Node {
             let Some(start) = outbox.read_from(leader, now) else { continue };
             let confirmed = outbox.applied();
             let Some(group) = self.groups.get(&from) else { continue };
+            let last = group.machine().outbox_last(to);
+            if start <= last && start > outbox.last_due(last, group.machine().outbox_awaited(to)) {
+                continue;
+            }
             let commands = group.machine().outbox(to, start, SEND_BYTES_MAX);
             let Some(first) = commands.first().map(|(first, _)| *first) else {
                 // An earlier leader has told the state that all is applied.
@@ -189,7 +203,8 @@ impl Node {
                 && self.stream_leader(*group).is_some_and(|leader| stream.has_unsent(leader, now))
         });
         own || self.outboxes.iter().any(|((from, to), outbox)| {
-            let last = self.groups.get(from).map_or(StreamSeq(0), |group| group.machine().outbox_last(*to));
+            let Some(machine) = self.groups.get(from).map(Group::machine) else { return false };
+            let last = outbox.last_due(machine.outbox_last(*to), machine.outbox_awaited(*to));
             outbox.applied() < last
                 && self.reachable_leader(*to).is_some_and(|leader| outbox.has_unsent(leader, last, now))
         })
@@ -197,12 +212,13 @@ impl Node {
 
     /// Whether a group that this node leads would take an entry now, and there is something for one.
     pub(super) fn proposals_waiting(&self, now: Duration) -> bool {
-        let news = |id: GroupId| {
+        let news = |group: &Group| {
+            let id = group.id();
             let mut outboxes = self.outboxes.range((id, CONTROL)..=(id, GroupId(u32::MAX)));
-            outboxes.any(|(_, outbox)| outbox.has_news())
+            outboxes.any(|((_, to), outbox)| outbox.has_news(group.machine().outbox_awaited(*to)))
                 || (id == CONTROL && !self.lost_unproposed.is_empty())
         };
-        let waits = |group: &Group| group.may_propose(now) && (group.has_proposals(now) || news(group.id()));
+        let waits = |group: &Group| group.may_propose(now) && (group.has_proposals(now) || news(group));
         !self.disk.is_log_full() && self.leads.iter().filter_map(|id| self.groups.get(id)).any(waits)
     }
 
@@ -320,18 +336,19 @@ impl Node {
         }
         let leads: Vec<GroupId> = self.leads.iter().copied().collect();
         for id in leads {
+            let Some(group) = self.groups.get_mut(&id) else { continue };
             let mut news: Vec<LeaderCommand> = self
                 .outboxes
                 .range_mut((id, CONTROL)..=(id, GroupId(u32::MAX)))
                 .filter_map(|((_, to), outbox)| {
-                    outbox.take_news().map(|seq| LeaderCommand::OutboxApplied { to: *to, seq })
+                    let seq = outbox.take_news(group.machine().outbox_awaited(*to))?;
+                    Some(LeaderCommand::OutboxApplied { to: *to, seq })
                 })
                 .collect();
             if id == CONTROL {
                 let lost = self.lost_unproposed.drain(..);
                 news.extend(lost.map(|(node, incarnation)| LeaderCommand::NodeLost { node, incarnation }));
             }
-            let Some(group) = self.groups.get_mut(&id) else { continue };
             let Err(kept) = group.propose(news, now) else { continue };
             for command in kept {
                 match command {

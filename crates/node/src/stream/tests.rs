@@ -130,8 +130,8 @@ fn outbox_goes_back_when_refused_and_reports_progress_once() {
     outbox.rejected(StreamSeq(4), NOW);
     assert_eq!(outbox.read_from(LEADER, NOW), Some(StreamSeq(4)));
     outbox.applied_to(StreamSeq(6), NOW);
-    assert_eq!(outbox.take_news(), Some(StreamSeq(6)));
-    assert_eq!(outbox.take_news(), None);
+    assert_eq!(outbox.take_news(Awaited::default()), Some(StreamSeq(6)));
+    assert_eq!(outbox.take_news(Awaited::default()), None);
     assert_eq!(outbox.read_from(OTHER, NOW), Some(StreamSeq(7)));
     outbox.rejected(StreamSeq(0), NOW);
     assert_eq!(outbox.read_from(OTHER, NOW), None);
@@ -191,7 +191,37 @@ fn what_the_state_knows_to_be_applied_is_neither_sent_nor_news() {
     assert_eq!(outbox.read_from(leader, now), Some(StreamSeq(1)));
     assert!(outbox.has_unsent(leader, StreamSeq(4), now));
     outbox.known_to_be_applied(StreamSeq(4), now);
-    assert!(!outbox.has_unsent(leader, StreamSeq(4), now) && !outbox.has_news());
+    assert!(!outbox.has_unsent(leader, StreamSeq(4), now) && !outbox.has_news(Awaited::default()));
     outbox.applied_to(StreamSeq(5), now);
-    assert_eq!(outbox.take_news(), Some(StreamSeq(5)));
+    assert_eq!(outbox.take_news(Awaited::default()), Some(StreamSeq(5)));
+}
+
+#[test]
+fn outbox_in_steps_gathers_what_holds_nothing_up() {
+    let (mut outbox, nothing) = (OutboxStream::default(), Awaited::default());
+    outbox.step_to(Some(StreamSeq(2)));
+    assert_eq!(outbox.last_due(StreamSeq(5), nothing), StreamSeq(2));
+    outbox.applied_to(StreamSeq(2), NOW);
+    assert_eq!(outbox.take_news(nothing), None);
+    outbox.step_to(Some(StreamSeq(5)));
+    assert_eq!(outbox.last_due(StreamSeq(6), nothing), StreamSeq(5));
+    assert_eq!(outbox.last_due(StreamSeq(0), nothing), StreamSeq(0), "a backup holds it");
+    assert_eq!(outbox.take_news(nothing), Some(StreamSeq(2)));
+    outbox.applied_to(StreamSeq(5), NOW);
+    assert_eq!(outbox.take_news(nothing), None);
+    outbox.step_to(None);
+    assert_eq!(outbox.last_due(StreamSeq(6), nothing), StreamSeq(6));
+    assert_eq!(outbox.take_news(nothing), Some(StreamSeq(5)));
+}
+
+#[test]
+fn outbox_in_steps_delays_nothing_that_is_awaited() {
+    let mut outbox = OutboxStream::default();
+    let awaited = Awaited { sent: StreamSeq(4), applied: StreamSeq(3) };
+    outbox.step_to(Some(StreamSeq(0)));
+    assert_eq!(outbox.last_due(StreamSeq(6), awaited), StreamSeq(4));
+    outbox.applied_to(StreamSeq(3), NOW);
+    assert_eq!(outbox.take_news(awaited), Some(StreamSeq(3)));
+    outbox.applied_to(StreamSeq(4), NOW);
+    assert_eq!(outbox.take_news(awaited), None);
 }

@@ -186,6 +186,11 @@ impl Node {
         })
     }
 
+    /// Whether there is a standby, and it has to catch up.
+    pub(in crate::node) fn standby_is_behind(&self) -> bool {
+        self.partner().is_some() && !self.standby_is_close()
+    }
+
     fn in_role_for(&self, standing: &Standing) -> Duration {
         let now = self.groups.get(&CONTROL).map(|group| group.stamp(self.now)).unwrap_or_default();
         Duration::from_millis(now.0.saturating_sub(standing.since.0))
