@@ -6,15 +6,25 @@
 //! binary through `QUORATE_BIN`.
 
 use std::path::Path;
+use std::process::Command;
+use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
 use crate::cargo::{build_workspace, cargo, cargo_command, target_folder};
-use crate::{dashboard, faults, interface, interop, telemetry, tidy};
+use crate::{dashboard, faults, interface, interop, process, telemetry, tidy};
 
 /// Number of seeds that `ci` simulates, from seed 1. A count, unlike a duration, gives the same run on every machine.
 const SIMULATION_SEEDS: &str = "1000";
+
+/// The steps that run the simulator, with its arguments. Planted bugs show that the invariants can fail.
+const SIMULATIONS: [(&str, &[&str]); 3] =
+    [("ledger", &["--ledger"]), ("simulation", &["--seeds", SIMULATION_SEEDS]), ("mutants", &["--prove"])];
+
+/// Cargo's arguments before those of the simulator.
+const RUN_SIMULATOR: [&str; 7] =
+    ["run", "--locked", "--release", "--quiet", "--package", "quorate-sim", "--"];
 
 /// How long faults are injected into real nodes in `ci`.
 const FAULT_MINUTES: &str = "2";
@@ -45,7 +55,7 @@ const FAULTS: [&str; 22] = [
     "swapped-disks",
 ];
 
-/// Runs every check of a change, cheapest first, and stops at the first that fails.
+/// Runs every check of a change, cheapest first, and begins no further one when one has failed.
 pub fn ci(root: &Path) -> Result<()> {
     let started = Instant::now();
     let mut report = Vec::new();
@@ -57,27 +67,44 @@ pub fn ci(root: &Path) -> Result<()> {
     })?;
     timed(&mut report, "build", || build_workspace(root))?;
     timed(&mut report, "interface", || interface::verify(root))?;
-    // The conformance table is one of them: it also holds that docs/conformance.md is up to date.
-    timed(&mut report, "tests", || {
-        let binary = target_folder(root)?.join("debug").join("quorate");
-        let environment = [("QUORATE_BIN", binary.as_path())];
-        cargo(root, &["test", "--locked", "--workspace", "--no-fail-fast"], &environment)
+    // The simulator's results do not depend on time, so it runs while the other steps wait for their servers.
+    std::thread::scope(|scope| {
+        let (sender, simulated) = mpsc::sync_channel(SIMULATIONS.len());
+        scope.spawn(move || {
+            SIMULATIONS.iter().all(|(_, arguments)| sender.send(sim_in_spare_time(root, arguments)).is_ok())
+        });
+        run_programs(root, &mut report)?;
+        SIMULATIONS.iter().try_for_each(|(name, _)| {
+            timed(&mut report, name, || simulated.recv()?.map(|said| print!("{said}")))
+        })
     })?;
-    timed(&mut report, "packages", || packages(root))?;
-    timed(&mut report, "alert rules", || telemetry::test_rules(root))?;
-    timed(&mut report, "dashboard", || dashboard::check(root))?;
-    timed(&mut report, "interop", || interop::run_cheap(root))?;
-    timed(&mut report, "faults", || faults_slice(root))?;
-    timed(&mut report, "ledger", || sim(root, &["--ledger".to_string()]))?;
-    let arguments = ["--seeds".to_string(), SIMULATION_SEEDS.to_string()];
-    timed(&mut report, "simulation", || sim(root, &arguments))?;
-    // Planted bugs show that the invariants can fail.
-    timed(&mut report, "mutants", || sim(root, &["--prove".to_string()]))?;
     println!("\n== all steps passed in {}", shown(started.elapsed()));
     for (name, elapsed) in report {
         println!("   {name:<12} {}", shown(elapsed));
     }
     Ok(())
+}
+
+/// The steps that run what was built.
+fn run_programs(root: &Path, report: &mut Vec<(&'static str, Duration)>) -> Result<()> {
+    // The conformance table is one of them: it also holds that docs/conformance.md is up to date.
+    timed(report, "tests", || {
+        let binary = target_folder(root)?.join("debug").join("quorate");
+        let environment = [("QUORATE_BIN", binary.as_path())];
+        cargo(root, &["test", "--locked", "--workspace", "--no-fail-fast"], &environment)
+    })?;
+    timed(report, "packages", || packages(root))?;
+    timed(report, "alert rules", || telemetry::test_rules(root))?;
+    timed(report, "dashboard", || dashboard::check(root))?;
+    timed(report, "interop", || interop::run_cheap(root))?;
+    timed(report, "faults", || faults_slice(root))
+}
+
+/// Builds and runs the simulator with the lowest priority, and returns what it printed.
+fn sim_in_spare_time(root: &Path, arguments: &[&str]) -> Result<String> {
+    let mut command = Command::new("nice");
+    command.current_dir(root).args(["-n", "19"]).arg(cargo_command(root).get_program());
+    process::output(command.args(RUN_SIMULATOR).args(arguments))
 }
 
 /// Builds, unpacks and runs the packages that the README tells users to install.
@@ -130,7 +157,7 @@ fn write_cli(root: &Path) -> Result<()> {
 
 /// Runs the simulator with the given arguments, in a release build.
 pub fn sim(root: &Path, arguments: &[String]) -> Result<()> {
-    let mut all = vec!["run", "--locked", "--release", "--quiet", "--package", "quorate-sim", "--"];
+    let mut all = RUN_SIMULATOR.to_vec();
     all.extend(arguments.iter().map(String::as_str));
     cargo(root, &all, &[])
 }
