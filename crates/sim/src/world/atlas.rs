@@ -214,10 +214,10 @@ impl World {
 }
 
 impl Host {
-    /// Whether its disk has damage that may yet cost the node its state.
+    /// Whether its disk has damage that may yet cost the node its state, or gets it with the next write.
     fn has_damage(&self) -> bool {
         let exists = |damaged: &String| self.disk.files().iter().any(|(path, _)| path == damaged);
-        self.wound.is_some() || self.damaged_bodies.as_ref().is_some_and(exists)
+        self.wound.is_some() || self.astray_seen.is_some() || self.damaged_bodies.as_ref().is_some_and(exists)
     }
 
     /// The next operations of this kind on such files fail.
