@@ -27,6 +27,7 @@ pub struct LoginFlags {
 }
 
 /// A user name and a password, as CONNECT carries them.
+#[derive(Clone)]
 pub struct Login {
     version: ProtocolVersion,
     username: Option<Text>,

@@ -2,6 +2,7 @@
 //!
 //! Owns: the flags and the list of load shapes. Does not: measure.
 
+use std::num::NonZeroU16;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
@@ -16,16 +17,25 @@ use crate::tls_flags::TlsFlags;
 #[derive(Args, Debug, Clone)]
 #[command(after_help = "\
 Shapes:
-  one-to-one   --publishers (default 1), each with its own topic and subscriber
-  fan-in       --publishers (default 10) to --subscribers (default 1); each subscriber gets every message
-  fan-out      --publishers (default 1) to --subscribers (default 100); each subscriber gets every message
-  queue-drain  queue --messages for offline subscribers, then drain the queues
-  idle         hold --connections open for --duration; --server-pids reports memory per connection
-  storm        drop --connections at once and reconnect them; --persistent resumes their sessions
-  subscribe    subscribe one client to --filters at once; --retained also waits for the retained messages
+  one-to-one        --publishers (default 1), each with its own topic and subscriber
+  fan-in            --publishers (default 10) to --subscribers (default 1); each subscriber gets every message
+  fan-out           --publishers (default 1) to --subscribers (default 100); each subscriber gets every message
+  shared            --publishers (default 4) to a share group of --subscribers (default 4)
+  light             one-to-one with persistent sessions at --rate (default 200); --server-pids reports the cost
+  request-response  --publishers (default 1), each waiting for its own responder's answer before the next request
+  queue-drain       queue --messages for offline subscribers, then drain the queues
+  idle              hold --connections open for --duration; --server-pids reports memory per connection
+  connect           connect and disconnect one client, --connections times; --persistent resumes its session
+  resume            reconnect a persistent session that has --filters
+  storm             drop --connections at once and reconnect them; --persistent resumes their sessions
+  subscribe         subscribe one client to --filters at once; --retained also waits for the retained messages
+  retained          retain --messages (default 1000) on as many topics, then read them with one wildcard filter
 
 With --rate, a message sent more than 5 ms late is timed from when it was due, so a broker stall shows in every \
-message it delayed. Server figures cover the whole run, including setup and cleanup.")]
+message it delayed. Server figures cover the whole run, including setup and cleanup.
+
+With --peer, the two brokers take turns, and the report has the median of each figure and the ratio of the two. The \
+peer gets the same login and TLS settings.")]
 pub struct BenchArgs {
     /// Load shape
     #[arg(value_enum)]
@@ -33,6 +43,15 @@ pub struct BenchArgs {
     /// MQTT addresses to spread the clients over
     #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',', default_value = "127.0.0.1:1883")]
     pub brokers: Vec<String>,
+    /// MQTT addresses of another broker to compare with
+    #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',')]
+    pub peer: Vec<String>,
+    /// Process IDs of the peer, to compare CPU time and memory
+    #[arg(long, value_name = "PID,…", value_delimiter = ',', requires_all = ["peer", "server_pids"])]
+    pub peer_pids: Vec<u32>,
+    /// How often each of the two brokers is measured
+    #[arg(long, default_value_t = 3, requires = "peer", value_parser = clap::value_parser!(u32).range(1..=1000))]
+    pub turns: u32,
     #[command(flatten)]
     pub tls: TlsFlags,
     #[command(flatten)]
@@ -58,16 +77,19 @@ pub struct BenchArgs {
     /// Maximum inflight messages per publisher
     #[arg(long, default_value_t = 256, value_parser = clap::value_parser!(u16).range(1..))]
     pub window: u16,
+    /// Maximum inflight messages per subscriber (MQTT 5)
+    #[arg(long, value_name = "MESSAGES", default_value_t = NonZeroU16::MAX)]
+    pub receive_maximum: NonZeroU16,
     /// Total messages per second; 0 for unlimited
     #[arg(long, default_value_t = 0)]
     pub rate: u64,
     /// Use persistent sessions and remove them afterwards
     #[arg(long)]
     pub persistent: bool,
-    /// Number of connections (idle, storm)
+    /// Number of connections (idle, connect, storm)
     #[arg(long, default_value_t = 1000)]
     pub connections: u32,
-    /// Number of filters (subscribe)
+    /// Number of filters (subscribe, resume)
     #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub filters: u32,
     /// Filters per SUBSCRIBE packet
@@ -79,7 +101,7 @@ pub struct BenchArgs {
     /// Retain a message on each topic and delete it afterwards
     #[arg(long)]
     pub retained: bool,
-    /// Number of rounds, each with a new client (subscribe)
+    /// Number of rounds (subscribe, retained, resume)
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     pub times: u32,
     /// Process IDs of local servers, to report their CPU time and memory
@@ -103,8 +125,34 @@ pub enum Shape {
     OneToOne,
     FanIn,
     FanOut,
+    Shared,
+    Light,
+    RequestResponse,
     QueueDrain,
     Idle,
+    Connect,
+    Resume,
     Storm,
     Subscribe,
+    Retained,
+}
+
+/// Messages per second of the shape `light`, unless `--rate` says it.
+const LIGHT_RATE: u64 = 200;
+
+impl BenchArgs {
+    /// The flags with those that the shape implies.
+    pub fn completed(mut self) -> BenchArgs {
+        self.persistent |= matches!(self.shape, Shape::Light | Shape::Resume);
+        if self.shape == Shape::Light && self.rate == 0 {
+            self.rate = LIGHT_RATE;
+        }
+        self
+    }
+
+    /// The same measurement of the peer.
+    pub fn at_peer(&self) -> BenchArgs {
+        let (brokers, server_pids) = (self.peer.clone(), self.peer_pids.clone());
+        BenchArgs { brokers, server_pids, server_admin: Vec::new(), ..self.clone() }
+    }
 }

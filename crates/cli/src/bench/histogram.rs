@@ -2,6 +2,8 @@
 //!
 //! Limits: latencies are kept to three digits, from 1 µs to 10 minutes; longer ones count as 10 minutes.
 
+use std::time::Duration;
+
 use hdrhistogram::Histogram;
 
 const LATENCY_NS_MIN: u64 = 1_000;
@@ -16,4 +18,9 @@ pub fn latency_histogram() -> Histogram<u64> {
 /// Records a latency, cut to the bounds.
 pub fn record(histogram: &mut Histogram<u64>, nanoseconds: u64) {
     histogram.saturating_record(nanoseconds.clamp(LATENCY_NS_MIN, LATENCY_NS_MAX));
+}
+
+/// As [`record`].
+pub fn record_duration(histogram: &mut Histogram<u64>, took: Duration) {
+    record(histogram, u64::try_from(took.as_nanos()).unwrap_or(u64::MAX));
 }

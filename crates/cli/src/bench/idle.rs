@@ -6,12 +6,13 @@
 use std::sync::Arc;
 
 use anyhow::Context;
-use quorate_client::{self as client, ClientError, Connection};
+use quorate_client::{ClientError, Connection};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::task::JoinSet;
 
 use super::measurement::{Bench, failed};
 use super::process::{self, Usage};
+use super::session;
 use super::summary::{Idle, Summary};
 use crate::exit::Outcome;
 
@@ -51,14 +52,7 @@ pub async fn run(bench: &Arc<Bench>, before: &[Usage]) -> Outcome<Summary> {
 }
 
 async fn open(bench: Arc<Bench>, at: u32) -> Result<Connection, ClientError> {
-    let client_id = client::text(&format!("quorate-bench-{:x}-i{at}", bench.id))
-        .map_err(|problem| ClientError::Encode { problem })?;
-    let connect = bench.login.connect(client_id);
-    let permit = bench.connecting.acquire().await;
-    let broker = bench.broker(usize::try_from(at).unwrap_or(0));
-    let (connection, _) = Connection::open(broker, bench.tls.as_ref(), &connect).await?;
-    drop(permit);
-    Ok(connection)
+    Ok(session::open(&bench, &format!("i{at}"), usize::try_from(at).unwrap_or(0), false).await?.0)
 }
 
 /// Lets the process have so many connections.

@@ -19,7 +19,7 @@ use crate::exit::Outcome;
 
 type Subscribers = JoinSet<Outcome<Received>>;
 
-/// One-to-one, fan-in and fan-out.
+/// The shapes whose subscribers stay connected.
 pub async fn flow(bench: &Arc<Bench>) -> Outcome<Summary> {
     let plan = Plan::new(bench.args.shape, bench.id, bench.args.publishers, bench.args.subscribers);
     let session = if bench.args.persistent { Session::Persistent } else { Session::Transient };
@@ -112,7 +112,7 @@ async fn publish(bench: &Arc<Bench>, plan: &Plan) -> Outcome<Published> {
 }
 
 /// Part of `messages` that publisher `at` of `count` sends.
-fn share_of(messages: Option<u64>, at: usize, count: usize) -> Option<u64> {
+pub fn share_of(messages: Option<u64>, at: usize, count: usize) -> Option<u64> {
     let (at, count) = (u64::try_from(at).ok()?, u64::try_from(count).ok()?);
     let messages = messages?;
     Some(messages.checked_div(count)? + u64::from(at < messages.checked_rem(count)?))

@@ -4,6 +4,8 @@
 //! Invariants: every subscription is acknowledged before the first publish; send times travel in the payload
 //! and are read in the same process, so that no clock is compared with another.
 
+mod comparison;
+mod connect;
 mod flags;
 mod histogram;
 mod idle;
@@ -13,15 +15,20 @@ mod measurement;
 mod plan;
 mod process;
 mod publisher;
+mod request;
+mod session;
 mod storm;
 mod subscribe;
 mod subscriber;
 mod summary;
 
+use std::sync::Arc;
+
 use anyhow::{Context, anyhow};
 
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output::{self, Output};
+use comparison::Comparison;
 pub use flags::BenchArgs;
 use flags::Shape;
 use measurement::Bench;
@@ -33,10 +40,38 @@ pub async fn run(args: BenchArgs) -> Outcome {
         return Err(Failure::usage("queue-drain needs --messages")
             .hint("set the number to queue, for example --messages 100000"));
     }
-    let output = args.output;
+    let args = args.completed();
     let tls = args.tls.load().map_err(|error| Failure::new(Exit::Usage, error))?;
     let login = args.login.load(args.protocol_version)?;
-    let bench = Bench::new(args, tls, login);
+    let of = |args: BenchArgs| measure(Bench::new(args, tls.clone(), login.clone()));
+    let lost = if args.peer.is_empty() {
+        let summary = of(args.clone()).await?;
+        report(args.output, &summary, &summary.render())?;
+        summary.lost()
+    } else {
+        let (mut runs, mut peer_runs) = (Vec::new(), Vec::new());
+        for _ in 0..args.turns {
+            runs.push(of(args.clone()).await?);
+            let at_peer = |failure: Failure| Failure {
+                error: failure.error.map(|error| error.context("at the peer")),
+                hint: failure.hint.or_else(|| Some("check --peer and that broker's log".to_owned())),
+                ..failure
+            };
+            peer_runs.push(of(args.at_peer()).await.map_err(at_peer)?);
+        }
+        let comparison = Comparison::of(runs, peer_runs);
+        report(args.output, &comparison, &comparison.render())?;
+        comparison.runs.iter().filter_map(Summary::lost).reduce(u64::saturating_add)
+    };
+    match lost {
+        Some(lost) => Err(Failure::from(anyhow!("{lost} messages were not delivered"))
+            .hint("check quorate_messages_dropped_total on the nodes; QoS 0 may be dropped under load")),
+        None => Ok(()),
+    }
+}
+
+/// One measurement of one broker.
+async fn measure(bench: Arc<Bench>) -> Outcome<Summary> {
     let before =
         process::usage_of(&bench.args.server_pids).map_err(|error| Failure::new(Exit::Usage, error))?;
     let log_before = log_use::counters_of(&bench.args.server_admin)
@@ -46,10 +81,14 @@ pub async fn run(args: BenchArgs) -> Outcome {
     let work = async {
         match bench.args.shape {
             Shape::Idle => idle::run(&bench, &before).await,
+            Shape::Connect | Shape::Resume => connect::run(&bench).await,
             Shape::Storm => storm::run(&bench).await,
-            Shape::Subscribe => subscribe::run(&bench).await,
+            Shape::Subscribe | Shape::Retained => subscribe::run(&bench).await,
+            Shape::RequestResponse => request::run(&bench).await,
             Shape::QueueDrain => load::queue_drain(&bench).await,
-            Shape::OneToOne | Shape::FanIn | Shape::FanOut => load::flow(&bench).await,
+            Shape::OneToOne | Shape::FanIn | Shape::FanOut | Shape::Shared | Shape::Light => {
+                load::flow(&bench).await
+            }
         }
     };
     let mut summary: Summary = tokio::select! {
@@ -58,15 +97,15 @@ pub async fn run(args: BenchArgs) -> Outcome {
     };
     let after = process::usage_of(&bench.args.server_pids).context("after the measurement")?;
     summary.load_cpu_s = process::own_usage()?.cpu_s - own_before.cpu_s;
-    summary.add_servers(&before, &after);
+    summary.add_servers(&before, &after, bench.started.elapsed());
     summary.add_log(&log_before, &log_use::counters_of(&bench.args.server_admin).await?);
+    Ok(summary)
+}
+
+fn report(output: Output, result: &impl serde::Serialize, text: &str) -> Outcome {
     match output {
-        Output::Json => output::print_json(&summary)?,
-        Output::Text => output::print(&summary.render())?,
+        Output::Json => output::print_json(result)?,
+        Output::Text => output::print(text)?,
     }
-    match summary.lost() {
-        Some(lost) => Err(Failure::from(anyhow!("{lost} messages were not delivered"))
-            .hint("check quorate_messages_dropped_total on the nodes; QoS 0 may be dropped under load")),
-        None => Ok(()),
-    }
+    Ok(())
 }

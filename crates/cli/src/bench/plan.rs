@@ -19,15 +19,30 @@ impl Plan {
     pub fn new(shape: Shape, run: u64, publishers: Option<u32>, subscribers: Option<u32>) -> Plan {
         let topic = |at: u32| format!("quorate/bench/{run:x}/{at}");
         let (publishers, subscribers) = match shape {
-            Shape::OneToOne => {
+            Shape::OneToOne | Shape::Light => {
                 let pairs = publishers.or(subscribers).unwrap_or(1);
                 let topics: Vec<String> = (0..pairs).map(topic).collect();
                 return Plan { filters: topics.clone(), topics, copies: 1 };
             }
+            Shape::Shared => {
+                let filter = format!("$share/bench/quorate/bench/{run:x}/+");
+                let filters = (0..subscribers.unwrap_or(4)).map(|_| filter.clone()).collect();
+                return Plan {
+                    topics: (0..publishers.unwrap_or(4)).map(topic).collect(),
+                    filters,
+                    copies: 1,
+                };
+            }
             Shape::FanIn => (publishers.unwrap_or(10), subscribers.unwrap_or(1)),
             Shape::FanOut => (publishers.unwrap_or(1), subscribers.unwrap_or(100)),
             Shape::QueueDrain => (publishers.unwrap_or(1), subscribers.unwrap_or(1)),
-            Shape::Idle | Shape::Storm | Shape::Subscribe => (0, 0),
+            Shape::Idle
+            | Shape::Storm
+            | Shape::Subscribe
+            | Shape::Retained
+            | Shape::Connect
+            | Shape::Resume
+            | Shape::RequestResponse => (0, 0),
         };
         Plan {
             topics: (0..publishers).map(topic).collect(),
@@ -46,6 +61,8 @@ mod tests {
         for (shape, publishers, subscribers, expected) in [
             (Shape::OneToOne, None, None, (1, 1, 1)),
             (Shape::OneToOne, Some(5), None, (5, 5, 1)),
+            (Shape::Light, None, None, (1, 1, 1)),
+            (Shape::Shared, None, Some(3), (4, 3, 1)),
             (Shape::FanIn, None, None, (10, 1, 1)),
             (Shape::FanIn, Some(3), Some(2), (3, 2, 2)),
             (Shape::FanOut, None, None, (1, 100, 100)),

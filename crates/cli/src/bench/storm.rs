@@ -9,22 +9,19 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use quorate_client::{self as client, Backoff, ClientError, Connection};
-use quorate_codec::{Connect, ProtocolVersion};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
-use super::histogram::{latency_histogram, record};
+use super::histogram::{latency_histogram, record_duration};
 use super::idle::raise_descriptor_limit;
 use super::measurement::{Bench, failed};
+use super::session;
 use super::summary::{Latency, Storm, Summary};
 use crate::exit::Outcome;
 use crate::limits::{RECONNECT_PAUSE_MAX, RECONNECT_PAUSE_MIN};
 
 /// How long the return may take until the measurement gives up.
 const STORM_WAIT_MAX: Duration = Duration::from_secs(120);
-
-/// Sessions of a storm outlive their connections by so many seconds.
-const SESSION_EXPIRY_S: u32 = 600;
 
 /// A client that is back.
 struct Returned {
@@ -57,7 +54,7 @@ pub async fn run(bench: &Arc<Bench>) -> Outcome<Summary> {
     let all = async {
         while let Some(returned) = returning.join_next().await {
             let Returned { connection, took, resumed, failures } = returned.context("reconnect")??;
-            record(&mut latency, u64::try_from(took.as_nanos()).unwrap_or(u64::MAX));
+            record_duration(&mut latency, took);
             storm.resumed += u32::from(resumed);
             storm.failures += failures;
             // Until all are back, nobody goes.
@@ -84,32 +81,15 @@ pub async fn run(bench: &Arc<Bench>) -> Outcome<Summary> {
     Ok(Summary::of_storm(&bench.args, storm))
 }
 
-/// CONNECT of a client, by its number.
-fn connect_of(bench: &Bench, at: u32, clean: bool) -> Result<Connect, ClientError> {
-    let client_id = client::text(&format!("quorate-bench-{:x}-r{at}", bench.id))
-        .map_err(|problem| ClientError::Encode { problem })?;
-    let version = bench.args.protocol_version;
-    let mut connect = bench.login.connect(client_id);
-    if bench.args.persistent && !clean {
-        connect.clean_start = false;
-        connect.session_expiry_s = (version == ProtocolVersion::V5).then_some(SESSION_EXPIRY_S);
-    }
-    Ok(connect)
-}
-
-/// The first connection of a client, a few at a time.
+/// The first connection of a client.
 async fn first(bench: Arc<Bench>, at: u32) -> Result<Connection, ClientError> {
-    let connect = connect_of(&bench, at, false)?;
-    let permit = bench.connecting.acquire().await;
-    let broker = bench.broker(usize::try_from(at).unwrap_or(0));
-    let (connection, _) = Connection::open(broker, bench.tls.as_ref(), &connect).await?;
-    drop(permit);
-    Ok(connection)
+    let place = usize::try_from(at).unwrap_or(0);
+    Ok(session::open(&bench, &format!("r{at}"), place, bench.args.persistent).await?.0)
 }
 
 /// Tries until the client is back; each time at the next broker, as clients with a list of them do.
 async fn again(bench: Arc<Bench>, at: u32, began: Instant) -> Result<Returned, ClientError> {
-    let connect = connect_of(&bench, at, false)?;
+    let connect = session::connect_of(&bench, &format!("r{at}"), bench.args.persistent)?;
     let seed = client::unique().wrapping_add(at.into());
     let (mut backoff, mut failures) = (Backoff::new(RECONNECT_PAUSE_MIN, RECONNECT_PAUSE_MAX, seed), 0_u64);
     loop {
@@ -130,12 +110,7 @@ async fn remove_sessions(bench: &Arc<Bench>) -> anyhow::Result<()> {
     for at in 0..bench.args.connections {
         let bench = bench.clone();
         removing.spawn(async move {
-            let connect = connect_of(&bench, at, true)?;
-            let permit = bench.connecting.acquire().await;
-            let broker = bench.broker(usize::try_from(at).unwrap_or(0));
-            let removed = Connection::open(broker, bench.tls.as_ref(), &connect).await;
-            drop(permit);
-            removed.map(|_| ())
+            session::remove(&bench, &format!("r{at}"), usize::try_from(at).unwrap_or(0)).await
         });
     }
     while let Some(removed) = removing.join_next().await {

@@ -1,6 +1,7 @@
 //! One client subscribes to many filters at once: how long until all are acknowledged, and until their retained messages are there?
 //!
-//! Owns: the retained messages and their end, the subscriptions, both times. Does not: publish anything else.
+//! Owns: the shapes `subscribe` and `retained`: the retained messages and their end, the subscriptions, the times.
+//! Does not: publish anything else.
 //! Invariants: each time is measured with a new client and new topics; nothing is left behind.
 //! Limits: packets that fit their identifiers; `SUBSCRIBE_WAIT_MAX` for one time.
 
@@ -10,14 +11,14 @@ use std::time::Duration;
 use anyhow::anyhow;
 use bytes::Bytes;
 use quorate_client::{self as client, ClientError, Connection, Inbound};
-use quorate_codec::{
-    Packet, PacketId, ProtocolVersion, QoS, ReasonCode, RetainHandling, Subscribe, SubscriptionOptions,
-};
+use quorate_codec::{Packet, PacketId, QoS, RetainHandling, Subscribe, SubscriptionOptions};
 use tokio::time::{Instant, timeout};
 
-use super::histogram::{latency_histogram, record};
+use super::flags::{BenchArgs, Shape};
+use super::histogram::{latency_histogram, record_duration};
 use super::measurement::{Bench, failed};
-use super::summary::{Latency, Subscribed, Summary};
+use super::session;
+use super::summary::{Latency, Subscribed, Summary, rate_over};
 use crate::exit::Outcome;
 
 /// How long subscriptions may take until the measurement gives up.
@@ -26,14 +27,14 @@ const SUBSCRIBE_WAIT_MAX: Duration = Duration::from_secs(120);
 /// Messages to be retained that wait for their acknowledgement.
 const WINDOW: usize = 64;
 
-/// Sessions of a measurement that was broken off go away after this.
-const SESSION_EXPIRY_S: u32 = 600;
+/// Topics of the shape `retained`, unless `--messages` says it.
+const RETAINED_TOPICS: u32 = 1000;
 
 /// Payload of the retained messages.
 const PAYLOAD: &[u8] = br#"{"state":"ON"}"#;
 
-/// How long it took once.
-struct Took {
+/// How long subscriptions took.
+pub struct Took {
     subacks: Duration,
     messages: Option<Duration>,
 }
@@ -41,64 +42,64 @@ struct Took {
 /// Subscribes again and again, each time with another client.
 pub async fn run(bench: &Arc<Bench>) -> Outcome<Summary> {
     let args = &bench.args;
-    let packets = args.filters.div_ceil(args.per_packet);
-    if packets > u32::from(u16::MAX) {
-        return Err(anyhow!("{packets} packets need more packet identifiers than MQTT allows").into());
-    }
-    let mut subscribed =
-        Subscribed { filters: args.filters, packets, times: args.times, ..Subscribed::default() };
-    let (mut subacks, mut messages) = (latency_histogram(), latency_histogram());
-    let nanoseconds = |took: Duration| u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
+    let (filters, retained) = match args.shape {
+        Shape::Retained => {
+            (1, args.messages.map_or(RETAINED_TOPICS, |count| u32::try_from(count).unwrap_or(u32::MAX)))
+        }
+        _ => (args.filters, if args.retained { args.filters } else { 0 }),
+    };
+    let (mut subacks, mut messages, mut storing) = (latency_histogram(), latency_histogram(), Duration::ZERO);
     for time in 0..args.times {
-        let took = timeout(SUBSCRIBE_WAIT_MAX, once(bench, time)).await;
+        let took = timeout(SUBSCRIBE_WAIT_MAX, once(bench, time, retained)).await;
         let took = took.map_err(|_| anyhow!("not finished within {} s", SUBSCRIBE_WAIT_MAX.as_secs()))?;
-        let Took { subacks: acknowledged, messages: given } =
-            took.map_err(|error| failed("subscribe", error))?;
-        record(&mut subacks, nanoseconds(acknowledged));
-        if let Some(given) = given {
-            record(&mut messages, nanoseconds(given));
+        let (stored, took) = took.map_err(|error| failed("subscribe", error))?;
+        storing += stored;
+        record_duration(&mut subacks, took.subacks);
+        if let Some(given) = took.messages {
+            record_duration(&mut messages, given);
         }
     }
-    subscribed.subacks = Latency::of(&subacks);
-    subscribed.messages = args.retained.then(|| Latency::of(&messages));
+    let subscribed = Subscribed {
+        filters,
+        packets: filters.div_ceil(args.per_packet),
+        times: args.times,
+        subacks: Latency::of(&subacks),
+        messages: (retained > 0).then(|| Latency::of(&messages)),
+        retained_rate: (retained > 0)
+            .then(|| rate_over(u64::from(retained) * u64::from(args.times), storing)),
+    };
     Ok(Summary::of_subscribed(args, subscribed))
 }
 
-async fn once(bench: &Bench, time: u32) -> Result<Took, ClientError> {
-    let topic = |number: u32| format!("quorate/bench/{:x}-{time}/{number}/state", bench.id);
-    let mut publisher = None;
-    if bench.args.retained {
-        let (mut connection, _) = open(bench, time, "p", false).await?;
-        publish(&mut connection, bench.args.filters, topic, PAYLOAD).await?;
-        publisher = Some(connection);
+/// The filters that the flags ask for, below a prefix.
+pub fn filters(args: &BenchArgs, prefix: &str) -> Vec<String> {
+    if args.shape == Shape::Retained {
+        return vec![format!("{prefix}/#")];
     }
-    let (mut connection, _) = open(bench, time, "s", bench.args.persistent).await?;
-    let took = subscribe(bench, &mut connection, topic).await?;
-    connection.close(client::disconnect_packet(ReasonCode::SUCCESS)).await?;
-    if let Some(mut connection) = publisher {
-        publish(&mut connection, bench.args.filters, topic, b"").await?;
-        connection.close(client::disconnect_packet(ReasonCode::SUCCESS)).await?;
-    }
-    if bench.args.persistent {
-        let (connection, _) = open(bench, time, "s", false).await?;
-        connection.close(client::disconnect_packet(ReasonCode::SUCCESS)).await?;
-    }
-    Ok(took)
+    let last = if args.wildcards { "+" } else { "state" };
+    (0..args.filters).map(|number| format!("{prefix}/{number}/{last}")).collect()
 }
 
-async fn open(
-    bench: &Bench,
-    time: u32,
-    role: &str,
-    persistent: bool,
-) -> Result<(Connection, quorate_codec::ConnAck), ClientError> {
-    let client_id = client::text(&format!("quorate-bench-{:x}-{role}{time}", bench.id))
-        .map_err(|problem| ClientError::Encode { problem })?;
-    let version = bench.args.protocol_version;
-    let mut connect = bench.login.connect(client_id);
-    connect.clean_start = !persistent;
-    connect.session_expiry_s = (persistent && version == ProtocolVersion::V5).then_some(SESSION_EXPIRY_S);
-    Connection::open(bench.broker(0), bench.tls.as_ref(), &connect).await
+/// Returns how long it took to retain so many messages, and to subscribe.
+async fn once(bench: &Bench, time: u32, retained: u32) -> Result<(Duration, Took), ClientError> {
+    let (prefix, name) = (format!("quorate/bench/{:x}-{time}", bench.id), format!("s{time}"));
+    let topic = |number: u32| format!("{prefix}/{number}/state");
+    let (mut publisher, mut stored) = (None, Duration::ZERO);
+    if retained > 0 {
+        let (mut connection, _) = session::open(bench, &format!("p{time}"), 0, false).await?;
+        let began = Instant::now();
+        publish(&mut connection, retained, topic, PAYLOAD).await?;
+        (publisher, stored) = (Some(connection), began.elapsed());
+    }
+    let (mut connection, _) = session::open(bench, &name, 0, bench.args.persistent).await?;
+    let took = all_at_once(&bench.args, &mut connection, &filters(&bench.args, &prefix), retained).await?;
+    session::close(connection).await?;
+    if let Some(mut connection) = publisher {
+        publish(&mut connection, retained, topic, b"").await?;
+        session::close(connection).await?;
+    }
+    session::remove(bench, &name, 0).await?;
+    Ok((stored, took))
 }
 
 /// Publishes a message to be retained for each topic, or deletes it.
@@ -135,28 +136,29 @@ async fn publish(
     Ok(())
 }
 
-/// Sends all SUBSCRIBE packets at once, and waits for all answers.
-async fn subscribe(
-    bench: &Bench,
+/// Sends all SUBSCRIBE packets at once, and waits for all answers and for so many retained messages.
+pub async fn all_at_once(
+    args: &BenchArgs,
     connection: &mut Connection,
-    topic: impl Fn(u32) -> String,
+    names: &[String],
+    mut messages: u32,
 ) -> Result<Took, ClientError> {
-    let args = &bench.args;
     let options = SubscriptionOptions {
         qos: args.qos,
         no_local: false,
         retain_as_published: false,
         retain_handling: RetainHandling::Always,
     };
-    let numbers: Vec<u32> = (0..args.filters).collect();
-    let chunks = numbers.chunks(usize::try_from(args.per_packet).unwrap_or(usize::MAX));
+    let chunks = names.chunks(usize::try_from(args.per_packet).unwrap_or(usize::MAX));
     let mut missing = chunks.len();
-    for (packet_id, numbers) in (1..=u16::MAX).zip(chunks) {
-        let mut filters = Vec::with_capacity(numbers.len());
-        for number in numbers {
-            let name = topic(*number);
-            let name = if args.wildcards { name.replace("/state", "/+") } else { name };
-            let filter = client::topic_filter(&name).map_err(|problem| ClientError::Encode { problem })?;
+    if missing > usize::from(u16::MAX) {
+        let problem = format!("{missing} packets need more packet identifiers than MQTT allows");
+        return Err(ClientError::Encode { problem });
+    }
+    for (packet_id, names) in (1..=u16::MAX).zip(chunks) {
+        let mut filters = Vec::with_capacity(names.len());
+        for name in names {
+            let filter = client::topic_filter(name).map_err(|problem| ClientError::Encode { problem })?;
             filters.push((filter, options));
         }
         let packet_id = PacketId::new(packet_id).unwrap_or(PacketId::MIN);
@@ -170,7 +172,6 @@ async fn subscribe(
     }
     let began = Instant::now();
     let mut inbound = Inbound::default();
-    let mut messages = if args.retained { args.filters } else { 0 };
     let mut took = Took { subacks: Duration::ZERO, messages: None };
     while missing > 0 || messages > 0 {
         connection.exchange(None).await?;

@@ -3,7 +3,6 @@
 //! Owns: the inner loop, delivery latency. Does not: look at payloads beyond the send time.
 //! Invariants: one clock reading per batch of packets, not per message.
 
-use std::num::NonZeroU16;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -104,7 +103,7 @@ async fn open(bench: &Bench, at: usize, session: Session) -> Result<(Connection,
     connect.clean_start = session == Session::Transient;
     if args.protocol_version == ProtocolVersion::V5 {
         connect.session_expiry_s = Some(if session == Session::Transient { 0 } else { SESSION_EXPIRY_S });
-        connect.receive_max = NonZeroU16::new(u16::MAX);
+        connect.receive_max = Some(args.receive_maximum);
     }
     let permit = bench.connecting.acquire().await;
     // Publishers start at the first broker: with several brokers a pair never shares one.

@@ -3,6 +3,8 @@
 //! Owns: the figures and their text form. Does not: measure.
 //! Invariants: a rate without a time span is 0, never infinite.
 
+use std::time::Duration;
+
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
@@ -30,9 +32,12 @@ pub struct Summary {
     /// The return of all clients, for `storm`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub storm: Option<Storm>,
-    /// Subscriptions made at once, for `subscribe`.
+    /// Subscriptions made at once, for `subscribe` and `retained`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub subscribe: Option<Subscribed>,
+    /// Exchanges that follow each other, for `connect`, `resume` and `request-response`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rounds: Option<Rounds>,
     /// CPU seconds of the load generator.
     pub load_cpu_s: f64,
     /// The servers, when their process ids were given.
@@ -40,6 +45,9 @@ pub struct Summary {
     /// CPU seconds of all servers per million deliveries.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub server_cpu_s_per_million: Option<f64>,
+    /// CPU time of all servers, in percent of the time that the measurement took.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub server_cpu_percent: Option<f64>,
     /// The servers' logs, when their admin addresses were given.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub log: Option<LogUse>,
@@ -111,7 +119,7 @@ pub struct Storm {
 }
 
 /// Subscriptions that a client made at once.
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Clone, Debug, Serialize)]
 pub struct Subscribed {
     /// Filters.
     pub filters: u32,
@@ -124,6 +132,29 @@ pub struct Subscribed {
     /// From the first SUBSCRIBE to the last retained message.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub messages: Option<Latency>,
+    /// Messages per second that one publisher had retained before.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retained_rate: Option<f64>,
+}
+
+/// Round trips, of which each client makes one at a time.
+#[derive(Clone, Debug, Serialize)]
+pub struct Rounds {
+    /// How many.
+    pub count: u64,
+    /// Per second; absent if there were pauses between them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rate: Option<f64>,
+    /// From dialling to CONNACK, or from a request to its response.
+    pub latency: Latency,
+}
+
+impl Rounds {
+    /// The round trips that were recorded; `lasted` is the time of all together.
+    pub fn of(histogram: &Histogram<u64>, lasted: Option<Duration>) -> Rounds {
+        let count = histogram.len();
+        Rounds { count, rate: lasted.map(|lasted| rate_over(count, lasted)), latency: Latency::of(histogram) }
+    }
 }
 
 /// Percentiles in milliseconds.
@@ -168,10 +199,12 @@ impl Latency {
 }
 
 fn rate(count: u64, from_ns: u64, to_ns: u64) -> f64 {
-    match to_ns.saturating_sub(from_ns) {
-        0 => 0.0,
-        span => count as f64 / (span as f64 / 1e9),
-    }
+    rate_over(count, Duration::from_nanos(to_ns.saturating_sub(from_ns)))
+}
+
+/// So many in a span of time, per second.
+pub fn rate_over(count: u64, span: Duration) -> f64 {
+    if span.is_zero() { 0.0 } else { count as f64 / span.as_secs_f64() }
 }
 
 impl Summary {
@@ -184,9 +217,11 @@ impl Summary {
             idle: None,
             storm: None,
             subscribe: None,
+            rounds: None,
             load_cpu_s: 0.0,
             servers: Vec::new(),
             server_cpu_s_per_million: None,
+            server_cpu_percent: None,
             log: None,
         }
     }
@@ -227,8 +262,13 @@ impl Summary {
         Summary { subscribe: Some(subscribed), ..Summary::new(args) }
     }
 
-    /// Adds what the servers used between two readings.
-    pub fn add_servers(&mut self, before: &[Usage], after: &[Usage]) {
+    /// The result of a shape that makes round trips.
+    pub fn of_rounds(args: &BenchArgs, rounds: Rounds) -> Summary {
+        Summary { rounds: Some(rounds), ..Summary::new(args) }
+    }
+
+    /// Adds what the servers used between two readings, which were so far apart.
+    pub fn add_servers(&mut self, before: &[Usage], after: &[Usage], apart: Duration) {
         self.servers = before
             .iter()
             .zip(after)
@@ -240,6 +280,8 @@ impl Summary {
             })
             .collect();
         let cpu_s: f64 = self.servers.iter().map(|server| server.cpu_s).sum();
+        let is_known = !self.servers.is_empty() && !apart.is_zero();
+        self.server_cpu_percent = is_known.then(|| cpu_s * 100.0 / apart.as_secs_f64());
         let delivered = self.load.as_ref().map_or(0, |load| load.delivered);
         if !self.servers.is_empty() && delivered > 0 {
             self.server_cpu_s_per_million = Some(cpu_s * 1e6 / delivered as f64);
@@ -258,9 +300,14 @@ impl Summary {
         load.expected.checked_sub(load.delivered).filter(|lost| *lost > 0)
     }
 
+    /// What was measured.
+    pub fn title(&self) -> String {
+        format!("{} at QoS {}", self.shape, self.qos)
+    }
+
     /// The text form.
     pub fn render(&self) -> String {
-        let mut text = format!("{} at QoS {}\n", self.shape, self.qos);
+        let mut text = format!("{}\n", self.title());
         if let Some(load) = &self.load {
             text.push_str(&render_load(load));
         }
@@ -281,6 +328,11 @@ impl Summary {
         if let Some(subscribed) = &self.subscribe {
             text.push_str(&render_subscribed(subscribed));
         }
+        if let Some(rounds) = &self.rounds {
+            let rate = rounds.rate.map(|rate| format!(" ({}/s)", per_second(rate))).unwrap_or_default();
+            text.push_str(&format!("{} round trips{rate}\n", thousands(rounds.count)));
+            text.push_str(&render_latencies(&[("round trip", rounds.latency)]));
+        }
         text.push_str(&format!("load generator: {:.2} CPU seconds\n", self.load_cpu_s));
         for server in &self.servers {
             text.push_str(&format!(
@@ -290,6 +342,9 @@ impl Summary {
                 bytes(server.resident_bytes),
                 bytes(server.resident_bytes_max)
             ));
+        }
+        if let Some(percent) = self.server_cpu_percent {
+            text.push_str(&format!("servers: {percent:.1}% of a core\n"));
         }
         if let Some(cost) = self.server_cpu_s_per_million {
             text.push_str(&format!("servers: {cost:.2} CPU seconds per million deliveries\n"));
@@ -330,6 +385,9 @@ fn render_subscribed(subscribed: &Subscribed) -> String {
         subscribed.times,
         times(&subscribed.subacks)
     );
+    if let Some(rate) = subscribed.retained_rate {
+        text.push_str(&format!("messages were retained at {}/s\n", per_second(rate)));
+    }
     if let Some(messages) = &subscribed.messages {
         text.push_str(&format!("all retained messages received after {}\n", times(messages)));
     }
@@ -351,8 +409,16 @@ fn render_load(load: &Load) -> String {
         per_second(load.delivery_rate),
         thousands(load.redelivered),
     );
+    text.push_str(&render_latencies(&[
+        ("acknowledgement", load.ack_latency),
+        ("delivery", load.delivery_latency),
+    ]));
+    text
+}
+
+fn render_latencies(latencies: &[(&str, Latency)]) -> String {
     let mut table = Table::new(&["LATENCY, ms", ">p50", ">p90", ">p99", ">p99.9", ">MAX"]);
-    for (name, latency) in [("acknowledgement", load.ack_latency), ("delivery", load.delivery_latency)] {
+    for &(name, latency) in latencies {
         if latency == Latency::default() {
             continue;
         }
@@ -361,8 +427,7 @@ fn render_load(load: &Load) -> String {
         row.extend(cells.iter().map(|value| format!("{value:.2}")));
         table.row(row);
     }
-    text.push_str(&table.render());
-    text
+    table.render()
 }
 
 fn per_second(rate: f64) -> String {

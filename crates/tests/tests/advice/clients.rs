@@ -110,6 +110,8 @@ fn load_generators_complete_at_a_small_scale() {
             .with("--duration", "300ms")
             .with("--rate", 200)
             .replacing("--server-pids", node.pid)
+            .replacing("--peer", format!("127.0.0.1:{}", node.mqtt_port))
+            .replacing("--peer-pids", node.pid)
             .replacing("--server-admin", format!("http://{}", node.admin))
             .replacing("--connections", 20)
             .replacing("--filters", 20)
