@@ -57,3 +57,12 @@ fn peer_gets_the_same_load_in_each_turn() {
     let expected = delivered("runs") / delivered("peer_runs");
     assert!((figure["ratio"].as_f64().unwrap() / expected - 1.0).abs() < 1e-6, "{report}");
 }
+
+#[test]
+fn too_many_packets_are_refused_before_anything_is_retained() {
+    let cluster = Cluster::start("bench-refused", 1).unwrap();
+    let flags = format!("--filters 65536 --per-packet 1 --retained --brokers {}", address(&cluster));
+    let refusal = cluster.run(&format!("bench subscribe {flags}")).unwrap_err().to_string();
+    assert!(refusal.contains("65536 packets need more packet identifiers"), "{refusal}");
+    assert!(total(&cluster, "quorate_publishes_in_total") < 1.0, "messages were published");
+}

@@ -40,6 +40,10 @@ pub async fn run(args: BenchArgs) -> Outcome {
         return Err(Failure::usage("queue-drain needs --messages")
             .hint("set the number to queue, for example --messages 100000"));
     }
+    let packets = args.filters.div_ceil(args.per_packet);
+    if matches!(args.shape, Shape::Subscribe | Shape::Resume) && packets > u32::from(u16::MAX) {
+        return Err(anyhow!("{packets} packets need more packet identifiers than MQTT allows").into());
+    }
     let args = args.completed();
     let tls = args.tls.load().map_err(|error| Failure::new(Exit::Usage, error))?;
     let login = args.login.load(args.protocol_version)?;

@@ -151,10 +151,6 @@ pub async fn all_at_once(
     };
     let chunks = names.chunks(usize::try_from(args.per_packet).unwrap_or(usize::MAX));
     let mut missing = chunks.len();
-    if missing > usize::from(u16::MAX) {
-        let problem = format!("{missing} packets need more packet identifiers than MQTT allows");
-        return Err(ClientError::Encode { problem });
-    }
     for (packet_id, names) in (1..=u16::MAX).zip(chunks) {
         let mut filters = Vec::with_capacity(names.len());
         for name in names {
