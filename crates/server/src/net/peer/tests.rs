@@ -404,10 +404,15 @@ async fn removed_node_is_told_whether_it_dials_or_is_dialled() {
         let (mut gone, stays) = if dialler_goes { (a, b) } else { (b, a) };
         stays.links.set_gone(vec![gone.id]);
         stays.links.set_peers(vec![stays.place()]);
-        // The routing link may be dialled again, and refused, before the end of the raft link is told.
-        let seen = [gone.next().await, gone.next().await];
-        let both = seen.contains(&Seen::Down(stays.id)) && seen.contains(&Seen::Gone);
-        assert!(both, "the dialler goes: {dialler_goes}, seen: {seen:?}");
+        // The routing link may be dialled and refused any number of times before the end of the raft link is told.
+        let (mut is_down, mut is_told) = (false, false);
+        while !(is_down && is_told) {
+            match gone.next().await {
+                Seen::Down(peer) if peer == stays.id => is_down = true,
+                Seen::Gone => is_told = true,
+                other => panic!("the dialler goes: {dialler_goes}, seen: {other:?}"),
+            }
+        }
         // With another disk and no identity it is somebody new.
         let fresh = Hello { cluster_id: [0; 16], ..gone.local.hello(LinkKind::Probe) };
         assert!(!stays.links.is_gone(&fresh));
