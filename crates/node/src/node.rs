@@ -40,7 +40,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_state::command::{AdvertisedListener, Command, Duty};
+use quorate_codec::TopicFilter;
+use quorate_state::command::{AdvertisedListener, Command, Duty, RouteTarget};
 use quorate_state::{
     CONTROL, ClusterConfig, ConnId, Control, Effect, GroupId, Incarnation, LogIndex, MessageRef, NodeId,
     Owner, Partition, PartitionConfig, SessionLimits,
@@ -567,6 +568,17 @@ impl Node {
     /// The next thing for the shell to do.
     pub fn poll_action(&mut self) -> Option<Action> {
         self.actions.pop_front()
+    }
+
+    /// The next action if it is an [`Action::Route`], so that the shell can carry out a run of them under one lock.
+    pub fn poll_route(&mut self) -> Option<(TopicFilter, RouteTarget, bool)> {
+        match self.actions.pop_front()? {
+            Action::Route { filter, target, added } => Some((filter, target, added)),
+            other => {
+                self.actions.push_front(other);
+                None
+            }
+        }
     }
 
     /// Too much waits for groups to apply it: hand over no more client requests until this is false again.

@@ -2,7 +2,7 @@
 //!
 //! Owns: the [`Node`]. Does not: touch sockets or files; other threads and tasks do, over bounded queues.
 //! Invariants: actions are carried out in their order, except that events for client connections leave last in a
-//! turn, together, and that what the checkpoint writer cannot take yet leaves later; a route is in force here before anything says so to a peer or a client.
+//! turn, together, and that what the checkpoint writer cannot take yet leaves later; a route is in force here before anything says so to a peer, a client or an operator.
 //! Limits: the inbox bounds what comes; `log_queue` bounds what goes: the worker waits for a while, then the node takes less in.
 //! See: docs/decisions/0006-threads-and-runtime.md.
 
@@ -12,14 +12,13 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::{SyncSender, TrySendError};
 use std::time::{Duration, Instant};
 
-use quorate_codec::TopicFilter;
 use quorate_node::action::{Note, PeerAddress};
 use quorate_node::edge::{ClientEvent, ClientRequest};
 use quorate_node::limits::TICK;
 use quorate_node::node::Node;
 use quorate_node::node::stored_rights::permits_will;
 use quorate_node::{Action, Event};
-use quorate_state::command::{Duty, RouteTarget};
+use quorate_state::command::Duty;
 use quorate_state::{ConnId, LogIndex};
 
 use crate::access::{Access, wall_time};
@@ -89,7 +88,6 @@ pub struct Worker {
     /// What the checkpoint writer cannot take yet, in its order. At most what `CHECKPOINT_JOBS_MAX` names for each group.
     checkpoint_jobs: VecDeque<CheckpointJob>,
     next_tick: Instant,
-    routes: Vec<(TopicFilter, RouteTarget, bool)>,
     events: Vec<(ConnId, ClientEvent)>,
     stopping_since: Option<Instant>,
     /// The node was given events after its turn: it has another one to take, without waiting for more.
@@ -116,7 +114,6 @@ impl Worker {
             checkpoint_writer,
             checkpoint_jobs: VecDeque::new(),
             next_tick: Instant::now(),
-            routes: Vec::new(),
             events: Vec::new(),
             stopping_since: None,
             unturned: false,
@@ -227,7 +224,6 @@ impl Worker {
             }
             self.node.turn(self.context.clock.now());
         }
-        self.apply_routes();
         self.context.router.mailboxes.deliver_events(&mut self.events);
         if let Some(links) = &self.context.links {
             links.flush();
@@ -265,7 +261,6 @@ impl Worker {
     fn act_on(&mut self, action: Action) {
         match action {
             Action::Send(to, message) => {
-                self.apply_routes();
                 let urgency = if message.is_urgent() { Urgency::Urgent } else { Urgency::Plain };
                 let encode = |out: &mut _| message.encode(out);
                 let sent = self.context.links.as_ref().is_some_and(|links| links.send(to, urgency, encode));
@@ -278,7 +273,6 @@ impl Worker {
             }
             Action::Client(conn, event) => self.events.push((conn, event)),
             Action::RouteWill { group, will, message, author } => {
-                self.apply_routes();
                 let definitions = &self.context.access.definitions;
                 let event =
                     if permits_will(&definitions.read().policy, &author, &message.message, wall_time()) {
@@ -296,14 +290,16 @@ impl Worker {
                 }
             }
             Action::HandOver(message) => {
-                self.apply_routes();
                 self.context.router.hand_over(&message);
             }
-            Action::Route { filter, target, added } => self.routes.push((filter, target, added)),
-            Action::RoutesReplaced(routes) => {
-                self.routes.clear();
-                self.context.router.routing.write().replace_routes(routes);
+            Action::Route { filter, target, added } => {
+                let mut routing = self.context.router.routing.write();
+                routing.route_changed(&filter, target, added);
+                while let Some((filter, target, added)) = self.node.poll_route() {
+                    routing.route_changed(&filter, target, added);
+                }
             }
+            Action::RoutesReplaced(routes) => self.context.router.routing.write().replace_routes(routes),
             Action::LeaseUntil(until) => {
                 let now = self.context.clock.now();
                 let mut lease = self.context.lease.state.write();
@@ -394,16 +390,6 @@ impl Worker {
                     self.context.diagnostics.events.note(&event);
                 }
             }
-        }
-    }
-
-    fn apply_routes(&mut self) {
-        if self.routes.is_empty() {
-            return;
-        }
-        let mut routing = self.context.router.routing.write();
-        for (filter, target, added) in self.routes.drain(..) {
-            routing.route_changed(&filter, target, added);
         }
     }
 
