@@ -5,7 +5,7 @@
 //! Does not: see `lib.rs`.
 //! Invariants: between CONNECT and its answer nothing is decoded but the response to a challenge; after the end no byte is added to the output; what
 //! must be answered is answered, or the connection ends.
-//! Limits: [`Config`], EVENTS_KEPT_MAX.
+//! Limits: [`Config`].
 //! Spec: MQTT 5, chapters 3 and 4.
 
 use core::time::Duration;
@@ -22,7 +22,7 @@ use crate::config::Config;
 use crate::flow_control::{Awaits, Inbound, Outbound, PublishToken};
 use crate::handshake;
 use crate::keep_alive::KeepAlive;
-use crate::limits::{CONNECT_HEAD_BYTES, EVENTS_KEPT_MAX, LATE_MAX, LOOK_AGAIN, PACKET_DEADLINE_BYTES};
+use crate::limits::{CONNECT_HEAD_BYTES, LATE_MAX, LOOK_AGAIN, PACKET_DEADLINE_BYTES};
 use crate::observer::{Observer, PacketRecord};
 use crate::timer::{Timer, TimerTable};
 use crate::topic_alias::{InboundAliases, Naming, OutboundAliases};
@@ -539,11 +539,17 @@ impl Connection {
 
     /// What the client wants next.
     pub fn poll_event(&mut self) -> Option<Event> {
-        let event = self.events.pop_front();
-        if event.is_none() && self.events.capacity() > EVENTS_KEPT_MAX {
+        self.events.pop_front()
+    }
+
+    /// Gives empty buffers back. To be called before the connection waits.
+    pub fn release_buffers(&mut self) {
+        if self.events.is_empty() {
             self.events = VecDeque::new();
         }
-        event
+        if self.output.is_empty() && self.output.capacity() > 0 {
+            self.output = BytesMut::new();
+        }
     }
 
     /// Room that is kept for events.

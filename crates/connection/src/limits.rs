@@ -57,10 +57,6 @@ pub const TOPIC_ALIAS_MAX: u16 = 32;
 /// (50 bytes) 2 KiB. More aliases save nothing for clients that receive many topics, as each is set only once.
 pub const OUTBOUND_TOPIC_ALIASES_MAX: u16 = 16;
 
-/// Room for events that a connection keeps when none waits. A burst of small packets in one read makes thousands of
-/// events; their room is given back, or ten thousand connections would each keep megabytes. 16 take 2 KiB.
-pub const EVENTS_KEPT_MAX: usize = 16;
-
 /// Records of packets that wait for whoever watches a connection. Those beyond are counted, and not kept: 1 MiB at worst
 /// with short topics, for one turn of a connection that is watched.
 pub const OBSERVED_MAX: usize = 4096;

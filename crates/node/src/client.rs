@@ -419,6 +419,14 @@ impl Client {
         self.connection.output()
     }
 
+    /// Gives empty buffers back: an idle connection must cost little.
+    pub fn release_buffers(&mut self) {
+        self.connection.release_buffers();
+        if self.withheld.is_empty() {
+            self.withheld = VecDeque::new();
+        }
+    }
+
     /// Whether the connection is over: write what is left and close the socket.
     #[must_use]
     pub fn is_closed(&self) -> bool {

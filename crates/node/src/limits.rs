@@ -16,6 +16,10 @@ pub const DELIVERY_READS_PER_PASS_MAX: usize = 32;
 /// Raft ticks between heartbeats.
 pub const HEARTBEAT_TICKS: usize = 2;
 
+/// The same for a partition whose replicas have had all entries for `DISK_HANG`. Its leader may then stall for 600 ms before it is missed,
+/// which is as long as its lease allows.
+pub const QUIET_HEARTBEAT_TICKS: usize = 4;
+
 /// Raft ticks without a leader before pre-vote, without jitter. 0.8 s: longer than a stall of a busy machine, short
 /// enough for a silent leader to be replaced within 1.5 s.
 pub const ELECTION_TICKS: usize = 16;
@@ -39,8 +43,8 @@ pub const LEASE: Duration = Duration::from_millis(700);
 /// clocks may run 10 % apart.
 pub const LEASE_WAIT: Duration = Duration::from_millis(770);
 
-/// How often a node renews its lease.
-pub const LEASE_RENEW: Duration = Duration::from_millis(100);
+/// A node renews its lease with its heartbeats, unless its last request is younger than this.
+pub const LEASE_RENEW_AFTER: Duration = Duration::from_millis(25);
 
 /// When a request for the lease that acknowledgements wait for is sent again, if there is no answer: it was lost with a link or a leader.
 /// Many times what an answer takes.
@@ -73,6 +77,18 @@ pub const FILTER_BYTES_PER_COMMAND_MAX: usize = 128 * 1024;
 /// Entries of a group that the leader has proposed but not yet persisted itself. Two keep the disk busy while the
 /// next one gathers.
 pub const UNPERSISTED_ENTRIES_MAX: usize = 2;
+
+/// A client's acknowledgements wait for company, up to a tick, while its window is at least so many times what is in flight.
+pub const WINDOW_PER_GATHERED: usize = 4;
+
+/// How long the routes of a durable session stay after its connection: longer than clients wait before they reconnect.
+pub const ROUTE_LINGER: Duration = Duration::from_secs(5);
+
+/// Such routes of a node, about 5 MiB besides the routes themselves. Further ones end with their connections.
+pub const ROUTES_LINGERING_MAX: usize = 100_000;
+
+/// How many of them end in one tick: a few milliseconds for each node's worker.
+pub const ROUTES_ENDED_PER_TICK_MAX: usize = 1024;
 
 /// Messages of a group that wait for one write, votes and answers to the leader. When full the oldest are dropped, as if they were lost
 /// on their way: while a disk hangs or is full for hours, an answer to every heartbeat would wait.
@@ -277,9 +293,10 @@ pub const ARBITER_CLAIM_KEPT: Duration = Duration::from_secs(5);
 pub const ARBITER_CLAIMS_MAX: usize = 64;
 
 const _: () = assert!(LEASE.as_millis() < LEASE_WAIT.as_millis());
-const _: () = assert!(LEASE_RENEW.as_millis() * 4 < LEASE.as_millis());
+const _: () = assert!(TICK.as_millis() * HEARTBEAT_TICKS as u128 * 4 < LEASE.as_millis());
 const _: () = assert!(LEASE_ASK_AGAIN.as_millis() * LEASE_REQUESTS_MAX as u128 > LEASE.as_millis());
-const _: () = assert!(HEARTBEAT_TICKS * 4 < ELECTION_TICKS);
+const _: () = assert!(QUIET_HEARTBEAT_TICKS * 4 <= ELECTION_TICKS);
+const _: () = assert!(QUIET_HEARTBEAT_TICKS.is_multiple_of(HEARTBEAT_TICKS));
 const _: () =
     assert!((SITE_LEASE.as_millis() + LEASE.as_millis()) * 11 / 10 < SITE_PROMOTION_WAIT.as_millis());
 const _: () = assert!(SITE_ASK_AGAIN.as_millis() * LEASE_REQUESTS_MAX as u128 > SITE_SILENCE.as_millis());

@@ -20,6 +20,7 @@ mod fresh_lease;
 mod leadership;
 mod lease;
 mod listing;
+mod local_routes;
 mod once;
 mod operate;
 mod parts;
@@ -263,6 +264,8 @@ pub struct Node {
     wall_clock: WallClock,
     /// Time of the event or turn that is being worked on.
     now: Duration,
+    /// Ticks since the start. All that is periodic goes by them, so that it leaves together.
+    ticks: usize,
     /// Control has declared this incarnation dead, and the next has not started yet.
     renewing: bool,
     /// About to stop: it leads nothing from now on.
@@ -331,6 +334,7 @@ impl Node {
             placed_at: now,
             wall_clock: WallClock::default(),
             now,
+            ticks: 0,
             renewing: false,
             leaving: false,
             disk: DiskWatch::default(),
@@ -728,14 +732,17 @@ impl Node {
     }
 
     fn tick(&mut self, now: Duration) {
+        self.ticks += 1;
         let heirs = self.groups.values().map(|group| self.is_heir(group)).collect::<Vec<_>>();
         for (group, is_heir) in self.groups.values_mut().zip(heirs) {
             // Without a leader: as it was when there was one.
             if let Some(is_heir) = is_heir {
                 group.set_heir(is_heir);
             }
-            group.tick(now);
+            group.tick(self.ticks, now);
         }
+        self.streams.values_mut().for_each(NodeStream::hurry);
+        self.tick_local_routes(now);
         self.tick_lease(now);
         self.tick_retained(now);
         self.tick_bounds(now);

@@ -58,6 +58,8 @@ pub struct Report {
 pub struct NodeStream<Op> {
     applied: u64,
     sent: u64,
+    /// The last command that is worth a piece of its own. Later ones leave with the next piece.
+    due: u64,
     queue: VecDeque<(Bytes, Op)>,
     bytes: usize,
     target: Option<NodeId>,
@@ -70,6 +72,7 @@ impl<Op> Default for NodeStream<Op> {
         NodeStream {
             applied: 0,
             sent: 0,
+            due: 0,
             queue: VecDeque::new(),
             bytes: 0,
             target: None,
@@ -82,9 +85,20 @@ impl<Op> Default for NodeStream<Op> {
 impl<Op> NodeStream<Op> {
     /// Appends a command; returns its number.
     pub fn push(&mut self, command: Bytes, op: Op) -> StreamSeq {
+        self.push_unhurried(command, op);
+        self.hurry();
+        StreamSeq(self.due)
+    }
+
+    /// Appends a command that nobody waits for. It leaves with the next one, or after [`NodeStream::hurry`].
+    pub fn push_unhurried(&mut self, command: Bytes, op: Op) {
         self.bytes += command.len();
         self.queue.push_back((command, op));
-        StreamSeq(self.applied + self.queue.len() as u64)
+    }
+
+    /// Lets all commands leave.
+    pub fn hurry(&mut self) {
+        self.due = self.applied + self.queue.len() as u64;
     }
 
     /// Bytes of commands not yet applied.
@@ -100,7 +114,7 @@ impl<Op> NodeStream<Op> {
     /// Whether commands may be sent to `leader` now, and have not been.
     pub fn has_unsent(&self, leader: NodeId, now: Duration) -> bool {
         let sent = if self.goes_back(leader, now) { self.applied } else { self.sent };
-        now >= self.hold_until && sent < self.applied + self.queue.len() as u64
+        now >= self.hold_until && sent < self.due
     }
 
     /// Whether the next piece begins after what was applied: for a new leader, or because what was sent may be lost.
@@ -124,6 +138,9 @@ impl<Op> NodeStream<Op> {
             self.target = Some(leader);
             self.rewind();
         }
+        if self.sent >= self.due {
+            return None;
+        }
         if self.sent == self.applied {
             // The wait for progress begins with what is sent now.
             self.progress_at = now;
@@ -141,11 +158,9 @@ impl<Op> NodeStream<Op> {
             })
             .map(|(command, _)| command.clone())
             .collect();
-        if commands.is_empty() {
-            return None;
-        }
         let first = StreamSeq(self.sent + 1);
         self.sent += commands.len() as u64;
+        self.due = self.due.max(self.sent);
         Some(Piece { first, confirmed: StreamSeq(self.applied), commands })
     }
 

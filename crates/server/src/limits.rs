@@ -21,6 +21,9 @@ pub const SMALL_PACKET_BYTES_MAX: u32 = 15 * 1024 * 1024;
 /// Bytes that a node writes at once on a connection of its own to a peer: so much must leave within `PEER_IDLE_MAX`.
 pub const PEER_WRITE_BYTES: usize = 256 * 1024;
 
+/// Bytes that the worker writes to a link by itself: one record of TLS, which takes less time than waking another thread.
+pub const PEER_WRITE_AT_ONCE_BYTES_MAX: usize = 16 * 1024;
+
 /// Bytes of a Hello frame: names and a member list.
 pub const HELLO_BYTES_MAX: usize = 64 * 1024;
 
@@ -42,6 +45,9 @@ pub const CLIENT_INBOX_REQUESTS_MAX: usize = 4096;
 
 /// Read buffer of a link between nodes.
 pub const PEER_READ_BYTES: usize = 64 * 1024;
+
+/// Room that a link makes for a frame on the word of its length: enough for a full entry.
+pub const PEER_READ_AHEAD_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// How long dialling a peer may take, TLS and Hello included.
 pub const PEER_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -589,6 +595,12 @@ pub const DISK_SOFT_MARGIN_BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// How often the memory of the process is looked at: reading one small file. What comes meanwhile must fit into what is left
 /// from `MEMORY_FULL_PERCENT` on.
 pub const MEMORY_LOOK_EVERY: Duration = Duration::from_millis(50);
+
+/// The longest time between two looks, while memory is far from short.
+pub const MEMORY_LOOK_SELDOM: Duration = Duration::from_millis(500);
+
+/// Faster than a node can take memory: it tells how long the rest lasts at least.
+pub const MEMORY_GROWTH_BYTES_PER_MS: u64 = 8 * 1024 * 1024;
 
 /// How long there must have been less pressure until operators are told so.
 pub const MEMORY_CALM: Duration = Duration::from_secs(10);

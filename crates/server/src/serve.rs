@@ -12,6 +12,7 @@ pub mod error;
 mod first_definitions;
 mod first_start;
 mod flow_workers;
+mod links_thread;
 mod recovery;
 mod site;
 pub mod sockets;

@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use quorate_codec::{Auth, Packet, ProtocolVersion, Publish, PublishQoS, ReasonCode};
 
-use crate::limits::EVENTS_KEPT_MAX;
 use crate::testing::{
     ALL, Pair, check_told, check_violation, connect, id, publish, publish_again, publish_aliased, subscribe,
     token, topic, unsubscribe,
@@ -273,5 +272,6 @@ fn burst_of_small_packets_leaves_no_room_behind() {
     }
     pair.pump();
     assert_eq!(pair.events().len(), 1000);
-    assert!(pair.connection.events_capacity() <= EVENTS_KEPT_MAX);
+    pair.connection.release_buffers();
+    assert_eq!(pair.connection.events_capacity(), 0);
 }

@@ -28,7 +28,7 @@ pub(super) struct Queued {
 impl Queued {
     pub(super) fn bytes(&self) -> usize {
         let message = &self.message.message;
-        let variable = message.topic.as_str().len() + message.properties.len() + message.payload.len();
+        let variable = message.topic.text().len() + message.properties.len() + message.payload.len();
         variable + QUEUED_MESSAGE_OVERHEAD_BYTES
     }
 
@@ -51,8 +51,7 @@ pub(super) struct Expired;
 /// keep that in memory. A large one is most of that storage, and may wait for many sessions.
 pub(super) fn owned(shared: Arc<DirectMessage>) -> Arc<DirectMessage> {
     let message = &shared.message;
-    if message.topic.as_str().len() + message.properties.len() + message.payload.len() > QUEUED_COPY_BYTES_MAX
-    {
+    if message.topic.text().len() + message.properties.len() + message.payload.len() > QUEUED_COPY_BYTES_MAX {
         return shared;
     }
     let copy = |bytes: &Bytes| Bytes::copy_from_slice(bytes);

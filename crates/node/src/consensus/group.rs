@@ -13,7 +13,7 @@ use bytes::{Bytes, BytesMut};
 use quorate_state::command::LeaderCommand;
 use quorate_state::field::Field;
 use quorate_state::site::{Mode, Step};
-use quorate_state::{BackupId, BatchBuilder, Effect, GroupId, LogIndex, NodeId, Timestamp};
+use quorate_state::{BackupId, BatchBuilder, CONTROL, Effect, GroupId, LogIndex, NodeId, Timestamp};
 use raft::eraftpb::{ConfChangeV2, ConfState, Entry, EntryType, HardState, Message, MessageType};
 use raft::{Config, GetEntriesContext, RawNode, ReadOnlyOption, SnapshotStatus, StateRole, Storage};
 
@@ -164,7 +164,8 @@ impl Group {
         let config = Config {
             id: me.0,
             election_tick: limits::ELECTION_TICKS,
-            heartbeat_tick: limits::HEARTBEAT_TICKS,
+            // As seldom as Raft allows; see `tick`.
+            heartbeat_tick: limits::ELECTION_TICKS - 1,
             min_election_tick: limits::ELECTION_TICKS,
             max_election_tick: limits::ELECTION_TICKS + limits::ELECTION_JITTER_TICKS,
             applied: applied.index,
@@ -339,8 +340,8 @@ impl Group {
         self.jitter.is_heir = is_heir;
     }
 
-    /// One Raft tick.
-    pub fn tick(&mut self, now: Duration) {
+    /// One Raft tick, which has this number on this node.
+    pub fn tick(&mut self, number: usize, now: Duration) {
         self.reprobed.clear();
         self.catch_up.look(self.committed().0, self.applied().0, now);
         if self.installing {
@@ -352,7 +353,14 @@ impl Group {
                 self.campaign();
             }
         }
+        // Raft counts heartbeats from each election. By the node's count, those of all groups leave in one write.
+        let earlier = self.raw.raft.msgs.len();
         self.raw.tick();
+        self.withdraw(earlier, |message| message.get_msg_type() == MessageType::MsgHeartbeat);
+        let every = if self.is_quiet() { limits::QUIET_HEARTBEAT_TICKS } else { limits::HEARTBEAT_TICKS };
+        if number.is_multiple_of(every) {
+            self.raw.ping();
+        }
         let raft = &self.raw.raft;
         if self.jitter.is_heir
             && raft.state == StateRole::PreCandidate
@@ -363,6 +371,21 @@ impl Group {
         self.apply_jitter();
         self.end_lost_leadership();
         self.note_last(now);
+    }
+
+    /// Takes back messages that Raft has made after the first `earlier` ones. To Raft they are lost on their way.
+    fn withdraw(&mut self, earlier: usize, is_needless: impl Fn(&Message) -> bool) {
+        self.raw.raft.msgs.extract_if(earlier.., |message| is_needless(message)).for_each(drop);
+    }
+
+    /// As leader of a partition: whether nothing was written lately, and nobody lacks or awaits anything.
+    fn is_quiet(&self) -> bool {
+        let raft = &self.raw.raft;
+        let last = raft.raft_log.last_index();
+        self.id != CONTROL
+            && self.last_before_hang() == last
+            && raft.pending_read_count() == 0
+            && raft.prs().iter().all(|(_, progress)| progress.matched == last)
     }
 
     /// Remembers where the log ended, to tell later which members have had the time to write it.
@@ -507,7 +530,15 @@ impl Group {
             }
         }
         let before = (message.get_msg_type() == MessageType::MsgTimeoutNow).then_some(self.raw.raft.term);
+        let is_notice = message.get_msg_type() == MessageType::MsgAppend && message.entries.is_empty();
+        let (earlier, committed) = (self.raw.raft.msgs.len(), self.committed());
         let _ = self.raw.step(message);
+        if is_notice && self.committed() > committed {
+            // The leader only tells of a commit, and has had its answer to the entries. If it was probing, it asks again.
+            self.withdraw(earlier, |answer| {
+                answer.get_msg_type() == MessageType::MsgAppendResponse && !answer.reject
+            });
+        }
         if before.is_some_and(|before| self.raw.raft.term > before) {
             self.handed_term = self.raw.raft.term;
         }

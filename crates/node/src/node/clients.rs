@@ -9,15 +9,15 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use quorate_codec::{PacketId, ReasonCode, RetainHandling, TopicFilter};
-use quorate_state::command::{Command, RouteTarget, SessionExpiry, SubscribeFilter};
+use quorate_state::command::{Command, SessionExpiry, SubscribeFilter};
 use quorate_state::hash::{client_hash, partition_of_client};
 use quorate_state::{
-    CONTROL, ConnId, DeliverySeq, Epoch, GroupId, Incarnation, NodeId, Owner, Reply, SessionId, ShareVersion,
+    ConnId, DeliverySeq, Epoch, GroupId, Incarnation, NodeId, Owner, Reply, SessionId, ShareVersion,
     StreamId, StreamSeq, Voucher, WillId,
 };
 
 use super::Node;
-use super::connection::{Connection, Held, LocalRoute, Pending, Waiting};
+use super::connection::{Connection, Held, Pending, Waiting};
 use super::operate::OperationNumber;
 use crate::action::Action;
 use crate::durable::Durable;
@@ -42,7 +42,8 @@ pub(super) enum Op {
     Part,
     /// A session joins a share group; the SUBSCRIBE that waits for it and the filter's place in it.
     ShareJoin(ConnId, TopicFilter, Option<(u64, usize)>),
-    Acknowledge(ConnId),
+    /// With the number of deliveries that it ends.
+    Acknowledge(ConnId, usize),
     Release(ConnId, PacketId),
     Receive(ConnId, Vec<PacketId>),
     Will(WillId),
@@ -104,16 +105,11 @@ impl Node {
             }
             ClientRequest::Subscribe { packet_id, filters } => self.subscribe(conn, packet_id, filters),
             ClientRequest::Unsubscribe { packet_id, filters } => self.unsubscribe(conn, packet_id, filters),
-            ClientRequest::Acknowledged { packet_ids } => {
-                if let Some((group, held)) = self.held(conn) {
-                    let command =
-                        Command::Acknowledge { session: held.session, epoch: held.epoch, packet_ids };
-                    self.push(group, &command, Op::Acknowledge(conn));
-                }
-            }
+            ClientRequest::Acknowledged { packet_ids } => self.acknowledge(conn, packet_ids),
             ClientRequest::Declined { packet_ids } => {
                 if let Some((group, Held { session, epoch, .. })) = self.held(conn) {
-                    self.push(group, &Command::Decline { session, epoch, packet_ids }, Op::Acknowledge(conn));
+                    let op = Op::Acknowledge(conn, packet_ids.len());
+                    self.push(group, &Command::Decline { session, epoch, packet_ids }, op);
                 }
             }
             ClientRequest::Recall { number, packet_id } => {
@@ -156,6 +152,18 @@ impl Node {
                 self.closed(conn, expiry, if normal { End::Normal } else { End::Lost });
             }
             ClientRequest::SentAway => self.closed(conn, None, End::ByCluster),
+        }
+    }
+
+    /// An entry for each acknowledgement would double the syncs of a light load.
+    fn acknowledge(&mut self, conn: ConnId, packet_ids: Vec<PacketId>) {
+        let Some((group, Held { session, epoch, .. })) = self.held(conn) else { return };
+        let op = Op::Acknowledge(conn, packet_ids.len());
+        let command = Command::Acknowledge { session, epoch, packet_ids };
+        if self.connections.all.get(&conn).is_some_and(Connection::may_gather_acknowledgements) {
+            self.push_unhurried(group, &command, op);
+        } else {
+            self.push(group, &command, op);
         }
     }
 
@@ -243,6 +251,8 @@ impl Node {
             early: Vec::new(),
             filters: Default::default(),
             receive_max,
+            inflight: 0,
+            reports_at_once: is_flow || positions,
             closing: false,
         };
         self.connections.all.insert(conn, connection);
@@ -301,7 +311,10 @@ impl Node {
             Op::ShareJoin(conn, filter, waiting) => {
                 self.share_joined(group, conn, &filter, waiting, reply);
             }
-            Op::Acknowledge(conn) => {
+            Op::Acknowledge(conn, count) => {
+                if let Some(connection) = self.connections.all.get_mut(&conn) {
+                    connection.inflight = connection.inflight.saturating_sub(count);
+                }
                 if reply == Some(Reply::Fenced) {
                     self.lost_session(conn);
                 }
@@ -382,7 +395,7 @@ impl Node {
                 let pending =
                     Pending { previous: awaited, wills, session_present, expiry, subscriptions, version };
                 if let Some(connection) = self.connections.all.get_mut(&conn) {
-                    connection.pending = Some(pending);
+                    connection.pending = Some(Box::new(pending));
                 }
                 for owner in previous {
                     self.close_previous(owner);
@@ -518,9 +531,7 @@ impl Node {
         } else {
             self.client(conn, ClientEvent::Ended);
         }
-        for (filter, target) in connection.filters {
-            self.drop_local_route(filter, target);
-        }
+        self.leave_local_routes(connection.filters);
         self.retained.connection_closed(conn);
         self.connections.subscribes.connection_closed(conn);
         if let Some(pending) = &connection.pending {
@@ -531,57 +542,6 @@ impl Node {
         self.previous_ended(Owner { node, incarnation, conn });
         for node in self.connections.closers.remove(&conn).unwrap_or_default() {
             self.send(node, PeerMessage::ConnClosed { incarnation, conn });
-        }
-    }
-
-    /// Counts a subscription's filter for a connection; announces the route when it is the node's first. Gives the
-    /// position of the announcement.
-    fn add_local_route(&mut self, conn: ConnId, subscription: &SubscribeFilter) -> (StreamId, StreamSeq) {
-        let stream = StreamId::Node(self.id, self.incarnation);
-        let SubscribeFilter { filter, options, .. } = subscription;
-        let Some(connection) = self.connections.all.get_mut(&conn) else { return (stream, StreamSeq(0)) };
-        let durable = connection.held.as_ref().is_some_and(|held| held.durable);
-        let by_partition = durable && !filter.is_shared() && options.qos != quorate_codec::QoS::AtMostOnce;
-        let target = if by_partition { RouteTarget::NodeQos0(self.id) } else { RouteTarget::Node(self.id) };
-        let old = connection.filters.insert(filter.clone(), target);
-        let route = (filter.clone(), target);
-        let seq = match self.connections.routes.get_mut(&route) {
-            Some(known) => {
-                known.count += u32::from(old != Some(target));
-                known.seq
-            }
-            None => {
-                let command = Command::RouteAdd { filter: filter.clone(), target };
-                let seq = self.push(CONTROL, &command, Op::Quiet);
-                self.connections.routes.insert(route, LocalRoute { count: 1, seq });
-                seq
-            }
-        };
-        // After the new one, so that there is no moment without either.
-        if let Some(old) = old.filter(|old| *old != target) {
-            self.drop_local_route(filter.clone(), old);
-        }
-        (stream, seq)
-    }
-
-    /// The connection has no such subscription any longer. Gives whether it had.
-    pub(super) fn leave_local_route(&mut self, conn: ConnId, filter: &TopicFilter) -> bool {
-        let connection = self.connections.all.get_mut(&conn);
-        let target = connection.and_then(|connection| connection.filters.remove(filter));
-        if let Some(target) = target {
-            self.drop_local_route(filter.clone(), target);
-        }
-        target.is_some()
-    }
-
-    fn drop_local_route(&mut self, filter: TopicFilter, target: RouteTarget) {
-        let route = (filter, target);
-        let Some(known) = self.connections.routes.get_mut(&route) else { return };
-        known.count = known.count.saturating_sub(1);
-        if known.count == 0 {
-            self.connections.routes.remove(&route);
-            let (filter, target) = route;
-            self.push(CONTROL, &Command::RouteRemove { filter, target }, Op::Quiet);
         }
     }
 

@@ -3,11 +3,11 @@
 //! Owns: which connection holds which session, what it waits for, and the direct routes of its filters.
 //! Does not: speak MQTT; see [`crate::Client`].
 //! Invariants: an entry exists from `ClientRequest::Connect` to `ClientRequest::Closed`; a filter's count equals the
-//! number of connections that subscribe to it here with the same target.
+//! number of connections that subscribe to it here with the same target, and of its places in `lingering`.
 //! Limits: bounded by the listener's limit of connections.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use quorate_codec::{PacketId, ReasonCode, TopicFilter};
 use quorate_state::command::{RouteTarget, SessionExpiry, SubscribeFilter};
@@ -19,6 +19,7 @@ use super::shares::Joining;
 use super::subscribes::Subscribes;
 use crate::durable::Durable;
 use crate::edge::{Lineage, SessionDelivery};
+use crate::limits::WINDOW_PER_GATHERED;
 
 /// What a connection got from its home partition.
 #[derive(Clone, Debug)]
@@ -59,7 +60,7 @@ pub(super) struct Connection {
     /// Hash of its client identifier.
     pub(super) client: u64,
     pub(super) held: Option<Held>,
-    pub(super) pending: Option<Pending>,
+    pub(super) pending: Option<Box<Pending>>,
     pub(super) open: bool,
     pub(super) next_delivery: DeliverySeq,
     /// When a gap was last reported to the leader: not again before `RESYNC_EVERY`, for the gap may be one that the
@@ -71,12 +72,23 @@ pub(super) struct Connection {
     pub(super) filters: BTreeMap<TopicFilter, RouteTarget>,
     /// Messages of QoS 1 and 2 that the client takes without acknowledging.
     pub(super) receive_max: u16,
+    /// Deliveries whose acknowledgements its partition is not known to have applied.
+    pub(super) inflight: usize,
+    /// Others go by its acknowledgements: a flow's backlog, or the share groups that balance their members.
+    pub(super) reports_at_once: bool,
     /// Set if its messages come with their positions; taken when it opens.
     pub(super) lineage: Option<Box<Lineage>>,
     /// It is a flow's worker.
     pub(super) is_flow: bool,
     /// Told to close; nothing more is sent to it.
     pub(super) closing: bool,
+}
+
+impl Connection {
+    /// Whether its window is so far from full that no message waits for an acknowledgement.
+    pub(super) fn may_gather_acknowledgements(&self) -> bool {
+        !self.reports_at_once && self.inflight <= usize::from(self.receive_max) / WINDOW_PER_GATHERED
+    }
 }
 
 /// A SUBSCRIBE that waits for the cluster.
@@ -102,6 +114,8 @@ pub(super) struct LocalRoute {
 pub(super) struct Connections {
     pub(super) all: BTreeMap<ConnId, Connection>,
     pub(super) routes: BTreeMap<(TopicFilter, RouteTarget), LocalRoute>,
+    /// Filters of closed connections that still count for their routes of QoS 0, each until when. Oldest first.
+    pub(super) lingering: VecDeque<(Duration, TopicFilter)>,
     pub(super) subscribes: Subscribes,
     /// What partitions said of the first filters of a packet with many.
     pub(super) parts: Parts,
@@ -124,7 +138,7 @@ impl Connections {
             let Some(pending) = &mut connection.pending else { continue };
             pending.previous.remove(&previous);
             if pending.previous.is_empty() && pending.wills.is_none() {
-                ready.extend(connection.pending.take().map(|pending| (conn, pending)));
+                ready.extend(connection.pending.take().map(|pending| (conn, *pending)));
             }
         }
         ready
@@ -151,6 +165,7 @@ impl Connections {
         }
         self.awaited.clear();
         self.routes.clear();
+        self.lingering.clear();
         self.subscribes = Subscribes::default();
         self.parts.clear();
         self.joining.clear();

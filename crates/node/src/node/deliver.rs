@@ -143,6 +143,7 @@ impl Node {
                 continue;
             }
             connection.next_delivery = DeliverySeq(delivery.seq.0 + 1);
+            connection.inflight += 1;
             if connection.open {
                 self.client(conn, ClientEvent::Deliver(delivery));
             } else {

@@ -17,6 +17,7 @@ use super::lease::Leadership;
 use crate::action::Action;
 use crate::consensus::group::Group;
 use crate::lease_requests::RequestNumber;
+use crate::limits::HEARTBEAT_TICKS;
 use crate::peer::PeerMessage;
 
 /// A will whose targets are found.
@@ -30,7 +31,8 @@ pub(super) struct RoutedWill {
 impl Node {
     /// Asks for a new lease before the old one ends.
     pub(super) fn renew_lease(&mut self, now: Duration) {
-        if self.lease.is_due(now) {
+        let is_beat = self.ticks.is_multiple_of(HEARTBEAT_TICKS);
+        if self.lease.is_unasked() || (is_beat && self.lease.is_due(now)) {
             self.request_lease(now);
         }
     }

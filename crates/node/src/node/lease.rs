@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, VecDeque};
 use quorate_state::{Incarnation, LogIndex, NodeId};
 
 use crate::lease_requests::{LeaseRequests, RequestNumber};
-use crate::limits::{LEASE, LEASE_ASK_AGAIN, LEASE_RENEW, LEASE_REQUESTS_MAX, LEASE_WAIT, TICK};
+use crate::limits::{LEASE, LEASE_ASK_AGAIN, LEASE_RENEW_AFTER, LEASE_REQUESTS_MAX, LEASE_WAIT, TICK};
 
 /// A node's own lease, and its requests for it.
 #[derive(Debug, Default)]
@@ -40,9 +40,14 @@ pub struct Leadership {
 }
 
 impl Lease {
-    /// Whether the lease is to be renewed.
+    /// Whether no request was sent in this incarnation.
+    pub fn is_unasked(&self) -> bool {
+        self.sent_at.is_none()
+    }
+
+    /// Whether a renewal is worth a request.
     pub fn is_due(&self, now: Duration) -> bool {
-        self.sent_at.is_none_or(|at| now.saturating_sub(at) >= LEASE_RENEW)
+        self.sent_at.is_none_or(|at| now.saturating_sub(at) >= LEASE_RENEW_AFTER)
     }
 
     /// Whether somebody waits for a request, and none that could be answered is underway. One is underway at a time: what is read
@@ -289,7 +294,7 @@ mod tests {
         assert!(lease.is_awaited(LED, ms(1)));
         let second = lease.request(LED, ms(1));
         lease.granted(second);
-        assert!(!lease.is_awaited(LED, ms(99)) && !lease.is_due(ms(99)), "it counts as a renewal");
+        assert!(!lease.is_awaited(LED, ms(99)) && !lease.is_due(LEASE_RENEW_AFTER), "it counts as a renewal");
     }
 
     #[test]

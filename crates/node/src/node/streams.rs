@@ -65,9 +65,12 @@ impl Node {
 
     /// Appends a command to this node's stream into a group.
     pub(super) fn push(&mut self, group: GroupId, command: &Command, op: Op) -> StreamSeq {
-        let mut encoded = BytesMut::with_capacity(command.encoded_len());
-        command.encode(&mut encoded);
-        self.push_encoded(group, encoded.freeze(), op)
+        self.push_encoded(group, encode(command), op)
+    }
+
+    /// As [`Node::push`], for a command that can wait for the next one, or for the next tick.
+    pub(super) fn push_unhurried(&mut self, group: GroupId, command: &Command, op: Op) {
+        self.streams.entry(group).or_default().push_unhurried(encode(command), op);
     }
 
     /// Appends an encoded command.
@@ -365,6 +368,12 @@ impl Node {
             }
         }
     }
+}
+
+fn encode(command: &Command) -> Bytes {
+    let mut encoded = BytesMut::with_capacity(command.encoded_len());
+    command.encode(&mut encoded);
+    encoded.freeze()
 }
 
 /// Whether a stream into a group concerns this site alone, so that a standby takes it too.

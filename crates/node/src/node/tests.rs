@@ -29,6 +29,7 @@ mod listing;
 mod membership;
 mod once;
 mod pace;
+mod quiet;
 mod retained;
 mod shares;
 mod takeover;

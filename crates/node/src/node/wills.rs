@@ -254,7 +254,7 @@ impl Node {
     }
 
     fn take_pending(&mut self, conn: ConnId) -> Option<Pending> {
-        self.connections.all.get_mut(&conn)?.pending.take()
+        self.connections.all.get_mut(&conn)?.pending.take().map(|pending| *pending)
     }
 
     /// Looks after what waits: a node that does not answer is not waited for for ever; a partition that has no replica here, or one

@@ -33,6 +33,21 @@ fn piece_sent_once_until_leader_changes() {
 }
 
 #[test]
+fn unhurried_command_leaves_with_the_next_one_and_is_sent_again_like_any() {
+    let mut sender = NodeStream::default();
+    sender.push_unhurried(command(1), 1);
+    assert!(!sender.has_unsent(LEADER, NOW) && sender.next_piece(LEADER, NOW).is_none());
+    assert_eq!(sender.push(command(2), 2), StreamSeq(2));
+    sender.push_unhurried(command(3), 3);
+    assert_eq!(sender.next_piece(LEADER, NOW).unwrap().commands, [1, 2, 3].map(command));
+    sender.applied_to(report(Some(StreamSeq(0)), StreamSeq(2), Vec::new()), NOW);
+    assert_eq!(sender.next_piece(OTHER, NOW).unwrap().commands, [command(3)]);
+    sender.push_unhurried(command(4), 4);
+    sender.hurry();
+    assert_eq!(sender.next_piece(OTHER, NOW).unwrap().first, StreamSeq(4));
+}
+
+#[test]
 fn piece_without_progress_is_sent_again() {
     let mut sender = pushed(2);
     sender.next_piece(LEADER, NOW).unwrap();

@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use futures_util::future::OptionFuture;
 use quorate_access::Identity;
 use quorate_codec::{ReasonCode, announced_len};
 use quorate_config::PrincipalSource;
@@ -280,7 +281,10 @@ impl ConnectionTask {
                 biased;
                 () = self.mailbox.arrived() => (),
                 verdict = poll_fn(|context| self.login.poll_verdict(context)) => self.handle_verdict(*verdict),
-                () = self.shared.large_packets.reserve(lacks.unwrap_or(0), &mut self.reserved), if lacks.is_some() => (),
+                // In a box, or every connection would have room for this future.
+                Some(()) = OptionFuture::from(lacks.map(|bytes| {
+                    Box::pin(self.shared.large_packets.reserve(bytes, &mut self.reserved))
+                })) => (),
                 progress = self.transport.turn(read, &mut self.input, self.client.output()) => {
                     self.progressed(progress);
                 }
@@ -687,10 +691,7 @@ impl ConnectionTask {
         if self.input.is_empty() {
             self.input = BytesMut::new();
         }
-        let output = self.client.output();
-        if output.is_empty() && output.capacity() > 0 {
-            *output = BytesMut::new();
-        }
+        self.client.release_buffers();
         if self.waiting.is_empty() {
             self.waiting = VecDeque::new();
         }

@@ -167,6 +167,12 @@ pub fn take(input: &mut BytesMut, bytes_max: usize) -> Result<Option<Frame>, Fra
     Ok(Some(Frame { kind, payload }))
 }
 
+/// Bytes that the frame at the front of `input` still lacks; 0 while its length has not come.
+pub fn missing(input: &[u8]) -> usize {
+    let Some((head, rest)) = input.split_first_chunk::<LENGTH_BYTES>() else { return 0 };
+    (u32::from_le_bytes(*head) as usize).saturating_sub(rest.len())
+}
+
 /// Takes whole frames off the front of `frames`, which holds nothing but whole ones: as many as begin within `bytes`.
 pub fn cut(frames: &mut BytesMut, bytes: usize) -> BytesMut {
     let mut end = 0;

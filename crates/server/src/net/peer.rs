@@ -4,24 +4,26 @@
 //! one with the smaller name dials both; a node that starts probes the others, which makes them dial at once. A
 //! snapshot, a backup or a join request has a connection of its own.
 //!
-//! Owns: dialling, accepting, Hello, the outgoing queue of each link. Does not: know what messages mean.
+//! Owns: dialling, accepting, Hello. Does not: know what messages mean, or queue them; see `lane`.
 //! Invariants: per peer and link first in, first out, but for what is urgent, which goes before the rest; a peer is reported down after its last message and before the
 //! first message of the next connection; at most one connection per peer and link delivers at a time. An unknown
 //! node, another cluster, an older incarnation or a certificate for another name gets no link.
 //! Limits: `PEER_OUTGOING_BYTES_MAX` per link (the raft link is dropped when full, the routing link drops the
 //! message), `FRAME_BYTES_MAX`, `PEER_HANDSHAKES_MAX`. See: docs/formats/peer-frame.md.
 
+mod lane;
+
 use std::collections::{BTreeSet, HashMap};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::BytesMut;
 use futures_util::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 use quorate_state::{Incarnation, NodeId};
-use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinSet;
@@ -30,16 +32,16 @@ use tokio_rustls::TlsStream;
 
 use crate::limits::{
     ACCEPT_PAUSE, ADDRESS_BYTES_MAX, FRAME_BYTES_MAX, HELLO_BYTES_MAX, PEER_BACKOFF_MAX, PEER_BACKOFF_MIN,
-    PEER_HANDSHAKE_TIMEOUT, PEER_HANDSHAKES_MAX, PEER_IDLE_MAX, PEER_KEEP_ALIVE, PEER_READ_BYTES,
-    PEER_SILENT_PROBE, PEER_WRITE_BYTES,
+    PEER_HANDSHAKE_TIMEOUT, PEER_HANDSHAKES_MAX, PEER_IDLE_MAX, PEER_KEEP_ALIVE, PEER_READ_AHEAD_BYTES_MAX,
+    PEER_READ_BYTES, PEER_SILENT_PROBE, PEER_WRITE_BYTES,
 };
 use crate::net::frame::{self, Frame, FrameError, FrameKind};
 use crate::net::hello::{Fingerprint, Hello, HelloError, LinkKind};
 use crate::net::peer_addresses::PeerAddresses;
 use crate::net::tls::{PeerTls, TlsError, check_name};
 
-/// Capacity that an empty outgoing buffer may keep.
-const SPARE_BYTES_MAX: usize = 1024 * 1024;
+pub use lane::Urgency;
+use lane::{Lane, QueueFull};
 
 /// Takes what comes from peers.
 pub trait LinkReceiver: Send + Sync + 'static {
@@ -226,73 +228,6 @@ pub struct PeerPlace {
     pub address: String,
 }
 
-/// Whether a message may wait behind large ones.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Urgency {
-    /// It may.
-    Plain,
-    /// It leaves before all that is not urgent, as soon as the frame that is being written has left.
-    Urgent,
-}
-
-struct Outgoing {
-    bytes: BytesMut,
-    urgent: BytesMut,
-    up: bool,
-    full: bool,
-}
-
-struct Lane {
-    kind: LinkKind,
-    outgoing: Mutex<Outgoing>,
-    ready: Notify,
-    latest: watch::Sender<u64>,
-    session: tokio::sync::Mutex<()>,
-    /// Bytes that may wait.
-    bytes_max: usize,
-}
-
-impl Lane {
-    fn new(kind: LinkKind, bytes_max: usize) -> Self {
-        Lane {
-            kind,
-            bytes_max,
-            outgoing: Mutex::new(Outgoing {
-                bytes: BytesMut::new(),
-                urgent: BytesMut::new(),
-                up: false,
-                full: false,
-            }),
-            ready: Notify::new(),
-            latest: watch::Sender::new(0),
-            session: tokio::sync::Mutex::new(()),
-        }
-    }
-
-    /// Ends the connection, if there is one, and forgets what waits.
-    fn renew(&self) {
-        self.outgoing.lock().bytes.clear();
-        self.latest.send_modify(|latest| *latest += 1);
-    }
-
-    /// Appends a message. False: it was dropped.
-    fn push(&self, urgency: Urgency, encode: impl FnOnce(&mut BytesMut)) -> bool {
-        let mut outgoing = self.outgoing.lock();
-        if self.kind == LinkKind::Raft && !outgoing.up {
-            return false;
-        }
-        let queue = match urgency {
-            Urgency::Plain => &mut outgoing.bytes,
-            Urgency::Urgent => &mut outgoing.urgent,
-        };
-        if queue.len() >= self.bytes_max {
-            outgoing.full = true;
-            return false;
-        }
-        frame::append(queue, FrameKind::Message, encode)
-    }
-}
-
 struct Peer {
     name: String,
     addresses: RwLock<PeerAddresses>,
@@ -454,9 +389,8 @@ impl Links {
     /// leaves under the new one.
     pub fn restart(&self, tell: impl FnOnce()) {
         let peers = self.peers.read();
-        let mut waiting: Vec<_> = peers.values().map(|peer| peer.routing.outgoing.lock()).collect();
+        let waiting: Vec<_> = peers.values().map(|peer| peer.routing.empty()).collect();
         tell();
-        waiting.iter_mut().for_each(|outgoing| outgoing.bytes.clear());
         drop(waiting);
         peers.values().for_each(|peer| peer.routing.renew());
     }
@@ -483,19 +417,14 @@ impl Links {
     pub fn forward(&self, to: NodeId, encode: impl FnOnce(&mut BytesMut)) -> bool {
         self.peers.read().get(&to).is_some_and(|peer| {
             let queued = peer.routing.push(Urgency::Plain, encode);
-            peer.routing.ready.notify_one();
+            peer.routing.wake_writer();
             queued
         })
     }
 
     /// Lets the raft links write what was queued: once per turn, so that it leaves in one write.
     pub fn flush(&self) {
-        for peer in self.peers.read().values() {
-            let outgoing = peer.raft.outgoing.lock();
-            if outgoing.full || !outgoing.bytes.is_empty() || !outgoing.urgent.is_empty() {
-                peer.raft.ready.notify_one();
-            }
-        }
+        self.peers.read().values().for_each(|peer| peer.raft.flush());
     }
 
     /// All peers, whether there is a link or not.
@@ -904,33 +833,22 @@ impl Links {
         if *latest.borrow_and_update() != generation {
             return PeerError::Replaced;
         }
-        {
-            let mut outgoing = lane.outgoing.lock();
-            outgoing.up = true;
-            outgoing.full = false;
-        }
+        let (reader, writer) = tokio::io::split(connection.stream);
+        let writer = lane.open(writer);
         if kind == LinkKind::Raft {
             peer.connected.store(true, Ordering::Relaxed);
             self.receiver.up(peer.id).await;
             tracing::info!(peer = %peer.name, "link to peer is up");
         }
         let mut removed = peer.removed.subscribe();
-        let (reader, writer) = tokio::io::split(connection.stream);
         let incoming = Incoming { lane, generation, reader, input: connection.input, drained: false };
         let error = tokio::select! {
             error = self.receiver.read(peer.id, kind, incoming) => error,
-            error = write_loop(lane, writer) => error,
+            ended = lane.write(writer) => ended.map_or_else(PeerError::Io, |QueueFull| PeerError::QueueFull),
             _ = latest.changed() => PeerError::Replaced,
             _ = removed.wait_for(|removed| *removed) => PeerError::Refused("it is no longer a member"),
         };
-        {
-            let mut outgoing = lane.outgoing.lock();
-            outgoing.up = false;
-            if kind == LinkKind::Raft {
-                outgoing.bytes.clear();
-                outgoing.urgent.clear();
-            }
-        }
+        lane.close();
         if kind == LinkKind::Raft {
             peer.connected.store(false, Ordering::Relaxed);
             self.receiver.down(peer.id).await;
@@ -960,7 +878,9 @@ impl Incoming<'_> {
     pub async fn frames(&mut self) -> Result<Vec<Frame>, PeerError> {
         loop {
             if self.drained {
-                self.input.reserve(PEER_READ_BYTES);
+                // Room for all of a large frame at once: each time that the buffer grows, what has come is copied.
+                self.input
+                    .reserve(PEER_READ_BYTES.max(frame::missing(&self.input).min(PEER_READ_AHEAD_BYTES_MAX)));
                 let read = timeout(PEER_IDLE_MAX, self.reader.read_buf(&mut self.input)).await;
                 if read.map_err(|_| PeerError::Timeout)?? == 0 {
                     return Err(PeerError::Closed);
@@ -997,51 +917,6 @@ fn address_in(payload: &[u8]) -> Option<&str> {
     let is_plain =
         !host.is_empty() && !address.contains(|letter: char| letter.is_control() || letter.is_whitespace());
     (is_plain && port.parse::<u16>().is_ok()).then_some(address)
-}
-
-async fn write_loop(lane: &Lane, mut writer: WriteHalf<TlsStream<TcpStream>>) -> PeerError {
-    let (mut batch, mut plain) = (BytesMut::new(), BytesMut::new());
-    loop {
-        {
-            let mut outgoing = lane.outgoing.lock();
-            if outgoing.full && lane.kind == LinkKind::Raft {
-                return PeerError::QueueFull;
-            }
-            outgoing.full = false;
-            std::mem::swap(&mut batch, &mut outgoing.urgent);
-            if outgoing.bytes.len() <= PEER_WRITE_BYTES {
-                std::mem::swap(&mut plain, &mut outgoing.bytes);
-            } else {
-                // What becomes urgent meanwhile waits for these frames only.
-                plain = frame::cut(&mut outgoing.bytes, PEER_WRITE_BYTES);
-            }
-        }
-        if batch.is_empty() && plain.is_empty() {
-            if wait(lane, PEER_KEEP_ALIVE).await {
-                continue;
-            }
-            frame::append(&mut batch, FrameKind::KeepAlive, |_| ());
-        }
-        let write = async {
-            writer.write_all(&batch).await?;
-            writer.write_all(&plain).await?;
-            writer.flush().await
-        };
-        if let Err(error) = write.await {
-            return error.into();
-        }
-        for written in [&mut batch, &mut plain] {
-            written.clear();
-            if written.capacity() > SPARE_BYTES_MAX {
-                *written = BytesMut::new();
-            }
-        }
-    }
-}
-
-/// Waits for something to write; false when nothing came in time.
-async fn wait(lane: &Lane, time: Duration) -> bool {
-    timeout(time, lane.ready.notified()).await.is_ok()
 }
 
 #[cfg(test)]

@@ -30,6 +30,7 @@ use crate::peers::repair::RepairPeers;
 use crate::process::memory_budget::MemoryBudget;
 use crate::serve::error::StartError;
 use crate::serve::first_start::FirstStart;
+use crate::serve::links_thread::LinksThread;
 use crate::serve::recovery::Recovery;
 use crate::serve::sockets::{Addresses, Sockets, bind};
 use crate::status::diagnostics::Diagnostics;
@@ -66,6 +67,8 @@ pub struct Network {
     pub links: Option<Arc<Links>>,
     /// The files behind the links.
     pub certificates: Option<Arc<PeerCertificates>>,
+    /// Where the links run.
+    pub thread: Option<LinksThread>,
 }
 
 /// Brings a node to the point where it can run. Waits for other nodes where it must, unless `stop` becomes true.
@@ -93,7 +96,7 @@ pub fn boot(
     let budget = MemoryBudget::of(budget_bytes);
     folder.cache_bytes_max = budget.body_cache_bytes(config.storage.body_cache_bytes);
     let (metrics, diagnostics): (Arc<Metrics>, Arc<Diagnostics>) = Default::default();
-    let network = Network::start(config, &folder, &settings, budget, sockets.peer.take(), &metrics, runtime)?;
+    let network = Network::start(config, &folder, &settings, budget, sockets.peer.take(), &metrics)?;
     // A start can take long, and may be waiting for the very links that a renewed certificate brings.
     let mut renewal = JoinSet::new();
     if let Some(files) = network.certificates.clone() {
@@ -166,7 +169,6 @@ impl Network {
         budget: MemoryBudget,
         listener: Option<TcpListener>,
         metrics: &Metrics,
-        runtime: &Handle,
     ) -> Result<Network, StartError> {
         let listed = listed_peers(config);
         let own = config.peer.as_ref().map_or("", |peer| peer.advertise.as_str());
@@ -175,7 +177,7 @@ impl Network {
         let inbox: Arc<Inbox<Question>> =
             Arc::new(Inbox::new(budget.client_inbox_bytes(), budget.peer_inbox_bytes()));
         let receiver = Arc::new(PeerReceiver::new(inbox.clone()));
-        let mut certificates = None;
+        let (mut certificates, mut thread) = (None, None);
         let links = match (&config.peer, listener) {
             (Some(peer), Some(listener)) => {
                 let stamps = certificates::stamps(peer);
@@ -188,15 +190,17 @@ impl Network {
                 if let Err(error) = tls.check(&config.node.name) {
                     tracing::warn!(%error, "no link between nodes can be established until the certificate in [peer] is replaced");
                 }
+                let started = LinksThread::start().map_err(StartError::Thread)?;
                 let links = Links::new(
                     local.clone(),
                     tls,
                     receiver.clone(),
-                    runtime.clone(),
+                    started.handle().clone(),
                     budget.peer_outgoing_bytes(),
                 );
-                let _entered = runtime.enter();
-                links.listen(listener);
+                let failed = |source| ListenerError::Bind { bind: peer.bind.into(), source };
+                links.listen(started.adopt(listener).map_err(failed)?);
+                thread = Some(started);
                 certificates = Some(Arc::new(PeerCertificates::new(
                     peer.clone(),
                     &config.node.name,
@@ -207,7 +211,7 @@ impl Network {
             }
             _ => None,
         };
-        Ok(Network { local, inbox, receiver, links, certificates })
+        Ok(Network { local, inbox, receiver, links, certificates, thread })
     }
 
     /// Announces the node's final identity and links to these peers, or to the founders if there are none.

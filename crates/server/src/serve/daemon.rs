@@ -41,6 +41,7 @@ use crate::process::logging::LogLevel;
 use crate::serve::boot::{Booted, boot};
 use crate::serve::error::StartError;
 use crate::serve::flow_workers::FlowWorkers;
+use crate::serve::links_thread::LinksThread;
 use crate::serve::site::{self, SiteLink};
 use crate::serve::sockets::{Addresses, advertised};
 use crate::serve::threads::{Storage, Threads};
@@ -84,6 +85,7 @@ pub struct Daemon {
     /// Sends spans, until it is told that no more come.
     exporter: Option<(watch::Sender<bool>, Task<()>)>,
     threads: Threads,
+    _links_thread: Option<LinksThread>,
     /// The receiver of the links holds this only weakly.
     _peers: Arc<PeerContext>,
     /// Keeps the lock on the data folder.
@@ -187,6 +189,7 @@ impl Daemon {
             reloader,
             exporter,
             threads,
+            _links_thread: booted.network.thread,
             _peers: peers,
             _folder: booted.folder,
         })

@@ -4,15 +4,19 @@
 //! decide what is refused; `quorate_node::client` does, by [`Pressure`].
 //! Invariants: pressure comes at one limit and goes at a lower one, so that it does not come and go with each look. What cannot
 //! be found out is no trouble.
-//! Limits: `MEMORY_HIGH_PERCENT`, `MEMORY_FULL_PERCENT`, `MEMORY_MARGIN_PERCENT`.
+//! Limits: `MEMORY_HIGH_PERCENT`, `MEMORY_FULL_PERCENT`, `MEMORY_MARGIN_PERCENT`, `MEMORY_LOOK_EVERY`.
 
 use std::fs;
 use std::path::Path;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::time::Duration;
 
 use quorate_node::client::Pressure;
 
-use crate::limits::{MEMORY_FULL_PERCENT, MEMORY_HIGH_PERCENT, MEMORY_MARGIN_PERCENT};
+use crate::limits::{
+    MEMORY_FULL_PERCENT, MEMORY_GROWTH_BYTES_PER_MS, MEMORY_HIGH_PERCENT, MEMORY_LOOK_EVERY,
+    MEMORY_LOOK_SELDOM, MEMORY_MARGIN_PERCENT,
+};
 
 /// The figures of the last look.
 #[derive(Default)]
@@ -56,6 +60,12 @@ impl Memory {
     /// Bytes that it took at the last look.
     pub fn used_bytes(&self) -> u64 {
         self.used_bytes.load(Ordering::Relaxed)
+    }
+
+    /// How long memory cannot become short.
+    pub fn next_look(&self) -> Duration {
+        let room = (self.budget_bytes / 100 * MEMORY_HIGH_PERCENT).saturating_sub(self.used_bytes());
+        Duration::from_millis(room / MEMORY_GROWTH_BYTES_PER_MS).clamp(MEMORY_LOOK_EVERY, MEMORY_LOOK_SELDOM)
     }
 
     /// Why no client is let in; `None` while they are.
@@ -153,6 +163,16 @@ fn kilobytes(file: &Path, key: &str) -> Option<u64> {
 mod tests {
     use super::*;
     use crate::testing::TestFolder;
+
+    #[test]
+    fn memory_is_looked_at_more_often_the_less_is_left() {
+        let memory = Memory::new(Some(10 << 30));
+        let looks = [0, 7 << 30, 9 << 30].map(|used| {
+            memory.note(used);
+            memory.next_look()
+        });
+        assert_eq!(looks, [MEMORY_LOOK_SELDOM, Duration::from_millis(127), MEMORY_LOOK_EVERY]);
+    }
 
     #[test]
     fn pressure_comes_at_one_limit_and_goes_at_a_lower_one() {

@@ -1,13 +1,13 @@
 //! The thread that measures resident memory and logs changes of pressure.
 //!
-//! Limits: `MEMORY_LOOK_EVERY`, `MEMORY_CALM`.
+//! Limits: `MEMORY_CALM`.
 
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
 use quorate_node::client::Pressure;
 
-use crate::limits::{MEMORY_CALM, MEMORY_LOOK_EVERY};
+use crate::limits::MEMORY_CALM;
 use crate::process::clock::Clock;
 use crate::status::memory::{Memory, number_of, resident_bytes};
 use crate::status::metrics::Metrics;
@@ -26,7 +26,7 @@ pub fn watch(memory: &Memory, metrics: &Metrics, clock: Clock, stop: &Receiver<(
                 tell(memory, pressure);
             }
         }
-        match stop.recv_timeout(MEMORY_LOOK_EVERY) {
+        match stop.recv_timeout(memory.next_look()) {
             Err(RecvTimeoutError::Timeout) => (),
             Ok(()) | Err(RecvTimeoutError::Disconnected) => return,
         }

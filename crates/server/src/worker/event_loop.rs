@@ -1,6 +1,6 @@
 //! The worker thread: steps the node and carries out its actions.
 //!
-//! Owns: the [`Node`]. Does not: touch sockets or files; other threads and tasks do, over bounded queues.
+//! Owns: the [`Node`]. Does not: wait for sockets or files; other threads and tasks do, over bounded queues.
 //! Invariants: actions are carried out in their order, except that events for client connections leave last in a
 //! turn, together, and that what the checkpoint writer cannot take yet leaves later; a route is in force here before anything says so to a peer, a client or an operator.
 //! Limits: the inbox bounds what comes; `log_queue` bounds what goes: the worker waits for a while, then the node takes less in.

@@ -175,7 +175,7 @@ fn direct_bytes(delivery: &DirectDelivery) -> usize {
     let message = &delivery.message.message;
     message.payload.len()
         + message.properties.len()
-        + message.topic.as_str().len()
+        + message.topic.text().len()
         + size_of::<DirectDelivery>()
 }
 

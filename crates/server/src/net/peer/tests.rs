@@ -1,6 +1,6 @@
 //! Links between nodes on loopback: order, reconnection, and who is refused.
 
-use std::sync::atomic::AtomicUsize;
+use std::time::Duration;
 
 use quorate_state::Incarnation;
 use rcgen::{CertificateParams, KeyPair};
@@ -213,6 +213,17 @@ async fn messages_arrive_in_order_both_ways_on_both_links() {
     assert_eq!(a.links.connected(), [b.id]);
 }
 
+/// The test has the runtime's only thread, so no task reads or writes until the socket is full.
+#[tokio::test]
+async fn link_goes_on_where_a_full_socket_has_stopped_its_caller() {
+    let (a, mut b) = pair().await;
+    let numbered = |number: u32| number.to_be_bytes().repeat(2500);
+    (0..3000).for_each(|number| assert!(a.send(b.id, &numbered(number))));
+    for number in 0..3000 {
+        assert_eq!(b.next().await, Seen::Message(a.id, LinkKind::Raft, numbered(number)));
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn urgent_messages_go_before_large_ones_that_wait() {
     let (a, mut b) = pair().await;
@@ -380,21 +391,6 @@ async fn connection_without_tls_gets_nothing() {
     let mut answer = Vec::new();
     let _alert_or_reset = stream.read_to_end(&mut answer).await;
     assert!(answer.len() < 32, "at most an alert: {answer:?}");
-}
-
-#[test]
-fn full_raft_queue_asks_for_a_reset_and_full_routing_queue_drops() {
-    let counted = AtomicUsize::new(0);
-    for kind in [LinkKind::Raft, LinkKind::Routing] {
-        let lane = Lane::new(kind, PEER_OUTGOING_BYTES_MAX);
-        lane.outgoing.lock().up = true;
-        let message = vec![0u8; 8 * 1024 * 1024];
-        while lane.push(Urgency::Plain, |out| out.extend_from_slice(&message)) {
-            counted.fetch_add(1, Ordering::Relaxed);
-        }
-        assert!(lane.outgoing.lock().full);
-    }
-    assert_eq!(counted.load(Ordering::Relaxed), 16);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,0 +1,95 @@
+//! The routes that lead direct messages to this node.
+//!
+//! Owns: when this node announces a route to control, and when it withdraws one. Does not: hold the table; see `routing`.
+//! Invariants: a route is announced while a connection here has its filter. Only routes of QoS 0 outlive their connections: a message
+//! that follows one finds no subscriber here, as it would have found none elsewhere.
+//! Limits: `ROUTE_LINGER`, `ROUTES_LINGERING_MAX`, `ROUTES_ENDED_PER_TICK_MAX`.
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use quorate_codec::{QoS, TopicFilter};
+use quorate_state::command::{Command, RouteTarget, SubscribeFilter};
+use quorate_state::{CONTROL, ConnId, StreamId, StreamSeq};
+
+use super::Node;
+use super::barrier::Announcement;
+use super::clients::Op;
+use super::connection::LocalRoute;
+use crate::limits::{ROUTE_LINGER, ROUTES_ENDED_PER_TICK_MAX, ROUTES_LINGERING_MAX};
+
+impl Node {
+    /// Counts a subscription's filter for a connection; announces the route when it is the node's first. Gives the
+    /// position of the announcement.
+    pub(super) fn add_local_route(&mut self, conn: ConnId, subscription: &SubscribeFilter) -> Announcement {
+        let stream = StreamId::Node(self.id, self.incarnation);
+        let SubscribeFilter { filter, options, .. } = subscription;
+        let Some(connection) = self.connections.all.get_mut(&conn) else { return (stream, StreamSeq(0)) };
+        connection.reports_at_once |= filter.is_shared();
+        let durable = connection.held.as_ref().is_some_and(|held| held.durable);
+        let by_partition = durable && !filter.is_shared() && options.qos != QoS::AtMostOnce;
+        let target = if by_partition { RouteTarget::NodeQos0(self.id) } else { RouteTarget::Node(self.id) };
+        let old = connection.filters.insert(filter.clone(), target);
+        let route = (filter.clone(), target);
+        let seq = match self.connections.routes.get_mut(&route) {
+            Some(known) => {
+                known.count += u32::from(old != Some(target));
+                known.seq
+            }
+            None => {
+                let command = Command::RouteAdd { filter: filter.clone(), target };
+                let seq = self.push(CONTROL, &command, Op::Quiet);
+                self.connections.routes.insert(route, LocalRoute { count: 1, seq });
+                seq
+            }
+        };
+        // After the new one, so that there is no moment without either.
+        if let Some(old) = old.filter(|old| *old != target) {
+            self.drop_local_route(filter.clone(), old);
+        }
+        (stream, seq)
+    }
+
+    /// The connection has no such subscription any longer. Gives whether it had.
+    pub(super) fn leave_local_route(&mut self, conn: ConnId, filter: &TopicFilter) -> bool {
+        let connection = self.connections.all.get_mut(&conn);
+        let target = connection.and_then(|connection| connection.filters.remove(filter));
+        if let Some(target) = target {
+            self.drop_local_route(filter.clone(), target);
+        }
+        target.is_some()
+    }
+
+    /// A connection has closed. The routes of its durable subscriptions stay for a while, so that a client which comes back with
+    /// thousands of filters writes none of them to control's log.
+    pub(super) fn leave_local_routes(&mut self, filters: BTreeMap<TopicFilter, RouteTarget>) {
+        for (filter, target) in filters {
+            let lingering = &mut self.connections.lingering;
+            if target == RouteTarget::NodeQos0(self.id) && lingering.len() < ROUTES_LINGERING_MAX {
+                lingering.push_back((self.now + ROUTE_LINGER, filter));
+            } else {
+                self.drop_local_route(filter, target);
+            }
+        }
+    }
+
+    pub(super) fn tick_local_routes(&mut self, now: Duration) {
+        for _ in 0..ROUTES_ENDED_PER_TICK_MAX {
+            let lingering = &mut self.connections.lingering;
+            let is_due = lingering.front().is_some_and(|(until, _)| *until <= now);
+            let Some((_, filter)) = is_due.then(|| lingering.pop_front()).flatten() else { return };
+            self.drop_local_route(filter, RouteTarget::NodeQos0(self.id));
+        }
+    }
+
+    fn drop_local_route(&mut self, filter: TopicFilter, target: RouteTarget) {
+        let route = (filter, target);
+        let Some(known) = self.connections.routes.get_mut(&route) else { return };
+        known.count = known.count.saturating_sub(1);
+        if known.count == 0 {
+            self.connections.routes.remove(&route);
+            let (filter, target) = route;
+            self.push(CONTROL, &Command::RouteRemove { filter, target }, Op::Quiet);
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! What a light load and an idle cluster cost in entries and frames.
+
+use super::*;
+
+/// The kind of a frame with a Raft message.
+const RAFT: u8 = 1;
+
+/// Node 1 has a durable subscriber with a window of 10 on connection 1, and a publisher on connection 2.
+fn with_subscriber(filter: &str) -> World {
+    let mut world = World::new(3);
+    world.until("ready", World::ready);
+    world.connect(1, 1, "sub", DURABLE);
+    world.subscribe(1, 1, filter);
+    world.connect(1, 2, "pub", SessionExpiry::AtClose);
+    pass(&mut world, Duration::from_secs(2));
+    world
+}
+
+fn pass(world: &mut World, time: Duration) {
+    let end = world.now + time;
+    world.until("the time has passed", |world| world.now >= end);
+}
+
+fn publish(world: &mut World, number: u64) {
+    world.publish(1, 2, number, "a/b", home("sub"), false);
+    world.drain();
+}
+
+/// Acknowledges the last delivery.
+fn acknowledge(world: &mut World) {
+    let last = world.events(1, 1).iter().rev().find_map(|event| match event {
+        ClientEvent::Deliver(delivery) => Some(delivery.packet_id),
+        _ => None,
+    });
+    world.request(1, 1, ClientRequest::Acknowledged { packet_ids: vec![last.unwrap()] });
+    world.drain();
+}
+
+fn entries(world: &World, group: GroupId) -> u64 {
+    world.members[&NodeId(1)].node.groups[&group].applied().0
+}
+
+/// Messages in flight, as each replica knows them.
+fn inflight(world: &World) -> Vec<u64> {
+    let of =
+        |member: &Member| member.node.groups[&home("sub")].machine().partition().unwrap().counts().inflight;
+    world.members.values().map(of).collect()
+}
+
+fn direct_routes(world: &World) -> usize {
+    let routes = world.members[&NodeId(2)].node.control().unwrap().routes();
+    routes.filter(|(_, target)| !matches!(target, RouteTarget::Partition(_))).count()
+}
+
+#[test]
+fn acknowledgement_shares_the_next_entry_or_leaves_with_the_tick() {
+    let mut world = with_subscriber("a/#");
+    let before = entries(&world, home("sub"));
+    for number in 1..=20 {
+        publish(&mut world, number);
+        acknowledge(&mut world);
+    }
+    assert_eq!((entries(&world, home("sub")) - before, inflight(&world)), (20, vec![1; 3]));
+    pass(&mut world, limits::TICK);
+    assert_eq!((entries(&world, home("sub")) - before, inflight(&world)), (21, vec![0; 3]));
+}
+
+#[test]
+fn acknowledgement_that_opens_the_window_waits_for_nothing() {
+    let mut world = with_subscriber("a/#");
+    (1..=50).for_each(|number| publish(&mut world, number));
+    for delivered in 10..50 {
+        assert_eq!(world.delivered(1, 1).len(), delivered);
+        acknowledge(&mut world);
+    }
+}
+
+#[test]
+fn acknowledgement_is_applied_before_the_end_of_its_connection() {
+    let mut world = with_subscriber("a/#");
+    publish(&mut world, 1);
+    acknowledge(&mut world);
+    world.request(1, 1, ClientRequest::Closed { expiry: None, normal: false });
+    world.drain();
+    assert_eq!(inflight(&world), [0; 3]);
+}
+
+#[test]
+fn member_of_a_share_group_reports_at_once() {
+    let mut world = with_subscriber("$share/g/a/#");
+    world.subscribe(1, 1, "a/#");
+    pass(&mut world, limits::TICK);
+    world.publish(1, 2, 1, "a/b", home("sub"), false);
+    world.drain();
+    let before = entries(&world, home("sub"));
+    acknowledge(&mut world);
+    assert!(entries(&world, home("sub")) > before);
+}
+
+#[test]
+fn entry_takes_an_append_an_answer_and_a_notice_for_each_follower() {
+    let mut world = with_subscriber("a/#");
+    world.frames.clear();
+    publish(&mut world, 1);
+    assert_eq!((world.frames[&RAFT], inflight(&world)), (6, vec![1; 3]));
+}
+
+#[test]
+fn idle_partitions_beat_together_and_half_as_often_as_control() {
+    let mut world = with_subscriber("a/#");
+    let led = world.led.len();
+    let frames: Vec<usize> = (0..8)
+        .map(|_| {
+            world.frames.clear();
+            pass(&mut world, limits::TICK);
+            world.frames.get(&RAFT).copied().unwrap_or(0)
+        })
+        .collect();
+    let (most, some) = (frames.iter().max().unwrap(), frames.iter().filter(|count| **count > 0));
+    let least = some.clone().min().unwrap();
+    // Four partitions, each with two heartbeats and their answers.
+    assert_eq!((some.count(), most - least), (4, 4 * 4), "{frames:?}");
+    pass(&mut world, Duration::from_secs(10));
+    assert!(world.ready() && world.led.len() == led);
+}
+
+#[test]
+fn client_that_is_back_soon_finds_its_routes_and_keeps_them() {
+    let mut world = with_subscriber("a/#");
+    let before = entries(&world, CONTROL);
+    world.request(1, 1, ClientRequest::Closed { expiry: None, normal: false });
+    pass(&mut world, limits::ROUTE_LINGER / 2);
+    assert!(world.connect(1, 3, "sub", DURABLE));
+    pass(&mut world, limits::ROUTE_LINGER);
+    assert_eq!((entries(&world, CONTROL), direct_routes(&world)), (before, 1));
+
+    world.request(1, 3, ClientRequest::Closed { expiry: None, normal: false });
+    pass(&mut world, limits::ROUTE_LINGER + limits::TICK);
+    assert_eq!(direct_routes(&world), 0);
+}
+
+#[test]
+fn routes_that_take_every_qos_end_with_their_connection() {
+    let mut world = with_subscriber("$share/g/a/#");
+    world.subscribe(1, 2, "b");
+    assert_eq!(direct_routes(&world), 2);
+    for conn in [1, 2] {
+        world.request(1, conn, ClientRequest::Closed { expiry: None, normal: true });
+    }
+    world.drain();
+    assert_eq!(direct_routes(&world), 0);
+}

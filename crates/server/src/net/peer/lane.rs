@@ -1,0 +1,236 @@
+//! The sending side of one link to a peer: its queue, and the writing of it.
+//!
+//! Owns: what waits for the socket. Does not: make connections, or read them.
+//! Invariants: frames leave whole and in order, urgent ones first; what was queued for a raft connection never leaves on the next one;
+//! no caller but the link's own task waits for the socket. Limits: `PEER_WRITE_BYTES`, `PEER_WRITE_AT_ONCE_BYTES_MAX`.
+
+use std::io;
+use std::sync::{Arc, Weak};
+
+use bytes::BytesMut;
+use futures_util::FutureExt;
+use parking_lot::{Mutex, MutexGuard};
+use tokio::io::{AsyncWriteExt, WriteHalf};
+use tokio::net::TcpStream;
+use tokio::sync::{Notify, watch};
+use tokio::time::timeout;
+use tokio_rustls::TlsStream;
+
+use crate::limits::{PEER_KEEP_ALIVE, PEER_WRITE_AT_ONCE_BYTES_MAX, PEER_WRITE_BYTES};
+use crate::net::frame::{self, FrameKind};
+use crate::net::hello::LinkKind;
+
+/// Capacity that an empty outgoing buffer may keep.
+const SPARE_BYTES_MAX: usize = 1024 * 1024;
+
+/// Whether a message may wait behind large ones.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Urgency {
+    /// It may.
+    Plain,
+    /// It leaves before all that is not urgent, as soon as the frame that is being written has left.
+    Urgent,
+}
+
+pub(super) struct Lane {
+    kind: LinkKind,
+    outgoing: Mutex<Outgoing>,
+    ready: Notify,
+    /// The generation of the connection that may use the lane.
+    pub(super) latest: watch::Sender<u64>,
+    /// Held by that connection until its end is reported.
+    pub(super) session: tokio::sync::Mutex<()>,
+    /// Bytes that may wait.
+    bytes_max: usize,
+}
+
+#[derive(Default)]
+pub(super) struct Outgoing {
+    bytes: BytesMut,
+    urgent: BytesMut,
+    /// Set while the link is up. It is weak, so that the socket closes with its task.
+    writer: Option<Weak<SharedWriter>>,
+    full: bool,
+}
+
+/// A message has found no room.
+pub(super) struct QueueFull;
+
+type SharedWriter = tokio::sync::Mutex<Writer>;
+
+/// The socket, and the frames that have left the queue for it.
+pub(super) struct Writer {
+    socket: WriteHalf<TlsStream<TcpStream>>,
+    /// In the order in which they leave.
+    taken: [BytesMut; 2],
+    /// Whether the socket has all of them.
+    is_done: bool,
+    /// Whether anything was written since the task last looked.
+    has_written: bool,
+}
+
+impl Lane {
+    pub(super) fn new(kind: LinkKind, bytes_max: usize) -> Self {
+        Lane {
+            kind,
+            bytes_max,
+            outgoing: Mutex::default(),
+            ready: Notify::new(),
+            latest: watch::Sender::new(0),
+            session: tokio::sync::Mutex::new(()),
+        }
+    }
+
+    /// A connection begins. Returns what [`Lane::write`] needs.
+    pub(super) fn open(&self, socket: WriteHalf<TlsStream<TcpStream>>) -> Arc<SharedWriter> {
+        let writer = Writer { socket, taken: Default::default(), is_done: true, has_written: false };
+        let writer = Arc::new(SharedWriter::new(writer));
+        let mut outgoing = self.outgoing.lock();
+        (outgoing.writer, outgoing.full) = (Some(Arc::downgrade(&writer)), false);
+        writer
+    }
+
+    /// The connection has ended.
+    pub(super) fn close(&self) {
+        let mut outgoing = self.outgoing.lock();
+        outgoing.writer = None;
+        if self.kind == LinkKind::Raft {
+            outgoing.bytes.clear();
+            outgoing.urgent.clear();
+        }
+    }
+
+    /// Forgets what waits. Nothing is queued or taken while the result is held.
+    pub(super) fn empty(&self) -> MutexGuard<'_, Outgoing> {
+        let mut outgoing = self.outgoing.lock();
+        outgoing.bytes.clear();
+        outgoing
+    }
+
+    /// Ends the connection, if there is one, and forgets what waits.
+    pub(super) fn renew(&self) {
+        drop(self.empty());
+        self.latest.send_modify(|latest| *latest += 1);
+    }
+
+    /// Appends a message. False: it was dropped.
+    pub(super) fn push(&self, urgency: Urgency, encode: impl FnOnce(&mut BytesMut)) -> bool {
+        let mut outgoing = self.outgoing.lock();
+        if self.kind == LinkKind::Raft && outgoing.writer.is_none() {
+            return false;
+        }
+        let queue = match urgency {
+            Urgency::Plain => &mut outgoing.bytes,
+            Urgency::Urgent => &mut outgoing.urgent,
+        };
+        if queue.len() >= self.bytes_max {
+            outgoing.full = true;
+            return false;
+        }
+        frame::append(queue, FrameKind::Message, encode)
+    }
+
+    /// Has the link's task write what is queued.
+    pub(super) fn wake_writer(&self) {
+        self.ready.notify_one();
+    }
+
+    /// Sends what is queued. A little is written by the caller, as far as the socket takes it: waking the task costs more than that.
+    pub(super) fn flush(&self) {
+        let mut outgoing = self.outgoing.lock();
+        let bytes = outgoing.bytes.len() + outgoing.urgent.len();
+        if bytes == 0 && !outgoing.full {
+            return;
+        }
+        let is_little = bytes <= PEER_WRITE_AT_ONCE_BYTES_MAX && !outgoing.full;
+        let shared = outgoing.writer.as_ref().filter(|_| is_little).and_then(Weak::upgrade);
+        let idle = shared.as_ref().and_then(|shared| shared.try_lock().ok()).filter(|writer| writer.is_done);
+        let is_written = idle.is_some_and(|mut writer| {
+            writer.take(&mut outgoing);
+            drop(outgoing);
+            // The task goes on where this stops, and meets an error again.
+            matches!(writer.finish().now_or_never(), Some(Ok(())))
+        });
+        if !is_written {
+            self.wake_writer();
+        }
+    }
+
+    /// Writes until the connection fails, or must be reset because a raft link has lost a message.
+    pub(super) async fn write(&self, shared: Arc<SharedWriter>) -> io::Result<QueueFull> {
+        let mut has_waited_long = false;
+        loop {
+            let mut writer = shared.lock().await;
+            if writer.is_done {
+                let mut outgoing = self.outgoing.lock();
+                if std::mem::take(&mut outgoing.full) && self.kind == LinkKind::Raft {
+                    return Ok(QueueFull);
+                }
+                if std::mem::take(&mut has_waited_long) && !writer.has_written {
+                    frame::append(&mut outgoing.urgent, FrameKind::KeepAlive, |_| ());
+                }
+                writer.take(&mut outgoing);
+            }
+            if writer.is_done {
+                writer.has_written = false;
+                drop(writer);
+                has_waited_long = timeout(PEER_KEEP_ALIVE, self.ready.notified()).await.is_err();
+            } else {
+                writer.finish().await?;
+            }
+        }
+    }
+}
+
+impl Writer {
+    /// Takes the next frames out of the queue.
+    fn take(&mut self, outgoing: &mut Outgoing) {
+        let [urgent, plain] = &mut self.taken;
+        std::mem::swap(urgent, &mut outgoing.urgent);
+        if outgoing.bytes.len() <= PEER_WRITE_BYTES {
+            std::mem::swap(plain, &mut outgoing.bytes);
+        } else {
+            // What becomes urgent meanwhile waits for these frames only.
+            *plain = frame::cut(&mut outgoing.bytes, PEER_WRITE_BYTES);
+        }
+        // One record of TLS and one system call, where the copy is cheap.
+        if !urgent.is_empty() && plain.len() <= PEER_WRITE_AT_ONCE_BYTES_MAX {
+            urgent.extend_from_slice(plain);
+            plain.clear();
+        }
+        self.is_done = urgent.is_empty() && plain.is_empty();
+    }
+
+    /// Writes what was taken. If the future is dropped, the next one goes on where it stopped.
+    async fn finish(&mut self) -> io::Result<()> {
+        for frames in &mut self.taken {
+            let is_large = frames.capacity() > SPARE_BYTES_MAX;
+            self.socket.write_all_buf(frames).await?;
+            if is_large {
+                *frames = BytesMut::new();
+            }
+        }
+        self.socket.flush().await?;
+        (self.is_done, self.has_written) = (true, true);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::limits::PEER_OUTGOING_BYTES_MAX;
+
+    #[test]
+    fn full_raft_queue_asks_for_a_reset_and_full_routing_queue_drops() {
+        for kind in [LinkKind::Raft, LinkKind::Routing] {
+            let lane = Lane::new(kind, PEER_OUTGOING_BYTES_MAX);
+            lane.outgoing.lock().writer = Some(Weak::new());
+            let message = vec![0u8; 8 * 1024 * 1024];
+            let taken =
+                (0..).take_while(|_| lane.push(Urgency::Plain, |out| out.extend_from_slice(&message)));
+            assert_eq!(taken.count(), 8);
+            assert!(lane.outgoing.lock().full);
+        }
+    }
+}
