@@ -148,7 +148,7 @@ impl Compaction {
         let begun = self.log(|answer| Shortening::BeginDrop { segment, floors, slow, answer })?;
         let Ok(mut carry) = begun else { return Ok(false) };
         let live = LiveIndex::new(self.inbox.clone());
-        let needed = |group, index| self.is_needed(&live, group, index);
+        let needed = |group, index| self.is_needed(live.contains(GroupId(group), LogIndex(index)));
         if let Err(error) = carry.copy_bodies(&needed) {
             if matches!(&error, CarryError::Write(error) if error.is_no_space()) {
                 // Nothing was dropped, and what was copied is not copied again: the next look goes on from there.
@@ -174,7 +174,7 @@ impl Compaction {
     /// Lets body files go that nothing refers to any more.
     fn sweep(&self) {
         let live = LiveIndex::new(self.inbox.clone());
-        match self.bodies.sweep(&|group, index| self.is_needed(&live, group, index)) {
+        match self.bodies.sweep(&|group, index| self.is_needed(live.keeps(GroupId(group), LogIndex(index)))) {
             Ok(outcome) => tracing::debug!(
                 files_unlinked = outcome.files_unlinked,
                 freed_bytes = outcome.bytes_freed,
@@ -191,8 +191,8 @@ impl Compaction {
 
     /// Whether a body is alive, or part of a backup may refer to it. The worker is asked first: what it says to be dead it
     /// says after it has told of the cuts that it applied before.
-    fn is_needed(&self, live: &LiveIndex, group: u32, index: u64) -> bool {
-        live.contains(GroupId(group), LogIndex(index)) || self.backup_views.are_kept()
+    fn is_needed(&self, is_alive: bool) -> bool {
+        is_alive || self.backup_views.are_kept()
     }
 
     fn log<T>(&self, job: impl FnOnce(SyncSender<T>) -> Shortening) -> Result<T, Ended> {

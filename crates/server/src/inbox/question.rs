@@ -151,13 +151,19 @@ pub fn ask<T>(
 pub struct LiveIndex {
     inbox: Arc<Inbox<Question>>,
     blocks: RefCell<HashMap<(GroupId, u64), Vec<bool>>>,
+    installing: RefCell<HashMap<GroupId, bool>>,
     failed: RefCell<bool>,
 }
 
 impl LiveIndex {
     /// Knows nothing yet.
     pub fn new(inbox: Arc<Inbox<Question>>) -> Self {
-        LiveIndex { inbox, blocks: RefCell::default(), failed: RefCell::new(false) }
+        LiveIndex {
+            inbox,
+            blocks: RefCell::default(),
+            installing: RefCell::default(),
+            failed: RefCell::new(false),
+        }
     }
 
     /// Whether the body of an entry is alive. When the worker does not answer, everything is.
@@ -178,8 +184,55 @@ impl LiveIndex {
         flags.get(place).copied().unwrap_or(true)
     }
 
+    /// Whether a body file must keep this body. The bodies of a snapshot are there before the worker has the state that refers to them.
+    pub fn keeps(&self, group: GroupId, index: LogIndex) -> bool {
+        // Asked first: once the installation is over, `contains` has its answers from the new state.
+        let is_installing =
+            || ask(&self.inbox, |answer| Question::Installing { group, answer }).unwrap_or(true);
+        *self.installing.borrow_mut().entry(group).or_insert_with(is_installing)
+            || self.contains(group, index)
+    }
+
     /// Whether some answer was missing.
     pub fn is_incomplete(&self) -> bool {
         *self.failed.borrow()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::{Duration, Instant};
+
+    use super::*;
+    use crate::inbox::Batch;
+
+    const INSTALLING: GroupId = GroupId(1);
+
+    /// A worker whose states refer to no body, until it is told to stop.
+    fn answer(inbox: &Inbox<Question>) {
+        let mut batch = Batch::default();
+        while !batch.stop {
+            inbox.take(&mut batch, true, Instant::now() + Duration::from_secs(1));
+            for question in batch.questions.drain(..) {
+                match question {
+                    Question::Installing { group, answer } => answer.send(group == INSTALLING).unwrap(),
+                    Question::LiveBlock { answer, .. } => answer.send(vec![false; 10]).unwrap(),
+                    _ => panic!("a question that is not about bodies"),
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn bodies_of_a_snapshot_are_kept_until_the_worker_has_its_state() {
+        let inbox = Arc::new(Inbox::default());
+        let kept = std::thread::scope(|scope| {
+            scope.spawn(|| answer(&inbox));
+            let live = LiveIndex::new(inbox.clone());
+            let kept = [INSTALLING, GroupId(2)].map(|group| live.keeps(group, LogIndex(5)));
+            inbox.stop();
+            kept
+        });
+        assert_eq!(kept, [true, false]);
     }
 }

@@ -94,7 +94,11 @@ impl World {
     }
 
     fn ban_holds(&mut self) {
-        if let Some(PendingBan { client, .. }) = self.revocations.pending.take() {
+        // A node that was cut off before `enforce` began routes QoS 0 between its own connections; see docs/limits.md.
+        let mut processes = self.hosts.iter().filter_map(|host| host.process.as_ref());
+        let is_enforced =
+            processes.all(|process| process.policy.mode() == Mode::Enforce || process.connections.is_empty());
+        if let Some(PendingBan { client, .. }) = self.revocations.pending.take().filter(|_| is_enforced) {
             self.history.marks.hit(Mark::Revoked);
             self.history.push(self.now, Event::Revoked { client });
         }

@@ -737,7 +737,10 @@ impl World {
         while !process.dead && self.compact_one(place, &mut process) {}
         if !process.dead && self.random.permille(100) {
             let node = &process.node;
-            let live = |group, index| node.live(GroupId(group), LogIndex(index));
+            // As `LiveIndex::keeps` of the daemon.
+            let live = |group, index| {
+                node.is_installing(GroupId(group)) || node.live(GroupId(group), LogIndex(index))
+            };
             match process.log.bodies().sweep(&live) {
                 Err(error) if !error.is_no_space() => {
                     self.fails(&mut process, Mark::WriteFailed, Cause::body(&error));
