@@ -7,6 +7,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use std::hash::Hasher;
 
+use quorate_node::limits::TICK;
 use quorate_node::machine::Machine;
 use quorate_state::site::{Mode, Progress, Role, Start};
 use quorate_state::{GroupId, LogIndex, SiteTerm, StreamId};
@@ -132,12 +133,14 @@ impl Sites {
         (0..self.hosts.len()).for_each(|place| self.advance_shadows(place));
         for (site, name) in NAMES.iter().enumerate() {
             self.check_fit(site);
-            let Some((_, status)) = self.leader(site) else { continue };
+            let Some((place, status)) = self.leader(site) else { continue };
             let role = status.standing.map(|standing| (standing.role, standing.term));
             if std::mem::replace(&mut self.judge.roles[site], role) != role {
                 self.note(format!("{name} is {role:?}"));
             }
-            if let (Some((Role::Standby, _)), Some(lag)) = (role, status.lag) {
+            // A process that stands still shows nobody a lag: what it holds is as old as its last tick.
+            let is_running = self.hosts[place].paused_until + TICK <= self.now;
+            if let (Some((Role::Standby, _)), Some(lag)) = (role, status.lag.filter(|_| is_running)) {
                 // Clocks run up to a tenth apart.
                 let complete_at = &mut self.judge.complete_at[site];
                 *complete_at = self.now.saturating_sub(lag * 11 / 10).max(*complete_at);
