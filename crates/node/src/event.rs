@@ -19,6 +19,9 @@ pub enum Event {
     PeerUp(NodeId),
     /// The link is down. Messages still underway are lost, and none of them arrives later.
     PeerDown(NodeId),
+    /// After its link went down, nothing listened at the address of a peer. Its process has most likely ended, but a firewall can say
+    /// the same.
+    PeerRefused(NodeId),
     /// A message from a peer.
     Peer(NodeId, PeerMessage),
     /// A link to the other site or the arbiter is up. Messages of an earlier one are lost.

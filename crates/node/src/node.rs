@@ -21,6 +21,7 @@ mod leadership;
 mod lease;
 mod listing;
 mod local_routes;
+mod losses;
 mod once;
 mod operate;
 mod parts;
@@ -77,6 +78,7 @@ use deliver::DeliveryBatch;
 use disk_watch::DiskWatch;
 use fresh_lease::RoutedWill;
 use lease::{Lease, LeaseTable};
+use losses::Losses;
 use placement::Changes;
 use retained::{RetainedReads, Wanted};
 use retained_bounds::RetainedBounds;
@@ -241,10 +243,8 @@ pub struct Node {
     definition_answers: definitions::Answers,
     flows: flows::Flows,
     identified: once::Identified,
-    /// As leader of control: incarnations that are declared lost, and get no lease from this leadership any more.
-    lost: BTreeSet<(NodeId, Incarnation)>,
-    /// Those of them that are not in the log yet.
-    lost_unproposed: Vec<(NodeId, Incarnation)>,
+    /// Nodes that are, or are about to be, declared lost.
+    losses: Losses,
     /// Reads of retained messages for new subscriptions, and the leader's side of them.
     retained: RetainedReads,
     /// SUBSCRIBEs waiting to learn up to which index retained messages count.
@@ -322,8 +322,7 @@ impl Node {
             definition_answers: definitions::Answers::default(),
             flows: flows::Flows::default(),
             identified: once::Identified::default(),
-            lost: BTreeSet::new(),
-            lost_unproposed: Vec::new(),
+            losses: Losses::default(),
             retained: RetainedReads::default(),
             retained_bounds: RetainedBounds::default(),
             wills: Wills::default(),
@@ -471,6 +470,7 @@ impl Node {
             Event::WallClock(wall) => self.wall_clock.read(wall, now),
             Event::PeerUp(peer) => self.peer_up(peer),
             Event::PeerDown(peer) => self.peer_down(peer, now),
+            Event::PeerRefused(peer) => self.peer_refused(peer, now),
             Event::Peer(from, message) => self.receive(from, message, now),
             Event::SiteUp(peer) => self.site_link(peer, true),
             Event::SiteDown(peer) => self.site_link(peer, false),
@@ -766,6 +766,7 @@ impl Node {
 
     fn peer_up(&mut self, peer: NodeId) {
         self.peers_up.insert(peer);
+        self.losses.link_is_up(peer);
         self.tell_times(peer);
         self.link_reset(peer);
         self.resync_node(peer);
@@ -920,8 +921,8 @@ impl Node {
         self.resume_outboxes(id);
         if id == CONTROL {
             self.lease_table = Some(LeaseTable::new(now));
-            self.lost.clear();
-            self.lost_unproposed.clear();
+            self.losses.leadership_began();
+            self.declare_lost(now);
             self.ask_site_lease_now(now);
         }
         self.announce_leadership(id);

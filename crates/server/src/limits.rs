@@ -61,6 +61,15 @@ pub const PEER_BACKOFF_MIN: Duration = Duration::from_millis(20);
 /// Longest pause before a peer is dialled again. A peer that starts asks to be dialled at once.
 pub const PEER_BACKOFF_MAX: Duration = Duration::from_millis(200);
 
+/// Attempts to connect to a peer whose link has broken, to see whether its process has ended.
+pub const PEER_KNOCKS: u32 = 5;
+
+/// Pause between two of them.
+pub const PEER_KNOCK_PAUSE: Duration = Duration::from_millis(10);
+
+/// An attempt without an answer for this long is the last: the peer's lease decides.
+pub const PEER_KNOCK_TIMEOUT: Duration = Duration::from_millis(500);
+
 /// How often a peer that dials this node, and has stopped to, is asked why: it may not know this node any more.
 pub const PEER_SILENT_PROBE: Duration = Duration::from_secs(2);
 

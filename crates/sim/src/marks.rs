@@ -41,6 +41,7 @@ marks! {
     DutyChanged, "duty-changed", "an operator took a node out of service, or put it back";
     LeaseLost, "lease-lost", "a connection was served by a node without a lease";
     LeaseOutlived, "lease-outlived", "a connection was served under a lease that had ended while its node and its clock stood still";
+    RefusedFalsely, "refused-falsely", "a connection was served by a node whose address had refused a peer";
     NodeDeclaredDead, "node-declared-dead", "control gave a node up";
     NewIncarnation, "new-incarnation", "a node that was given up began anew without a restart";
     StreamRewound, "stream-rewound", "a leader refused a piece of a stream, which went back";

@@ -92,6 +92,8 @@ pub enum Event {
     Reinstating { client: u32 },
     /// A connection was served under a lease that had ended while its node and its clock stood still.
     LeaseOutlived { conn: Conn },
+    /// A connection was served by a node that may have been declared lost before its lease ended, because its address refused a peer.
+    RefusedFalsely { conn: Conn },
     /// All nodes lost power at once, until then.
     Blackout { until: Duration },
     /// Something that only a reader of the trace wants to know.

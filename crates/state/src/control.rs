@@ -111,6 +111,9 @@ pub const ONCE_LEVEL: u32 = 3;
 /// From this level on, a cluster can be one of two sites.
 pub const SITES_LEVEL: u32 = 3;
 
+/// From this level on, a node whose address refuses connections is declared lost before its lease has ended.
+pub const REFUSED_LEVEL: u32 = 3;
+
 /// What is fixed when a cluster is bootstrapped.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClusterConfig {

@@ -3,7 +3,7 @@
 //! Owns: [`LeaseTable`], what the control leader knows of the nodes' leases and positions; [`Lease`], a node's own.
 //! Does not: send, declare a node dead; it says when that is due.
 //! Invariants: a lease is granted only after a leadership proof that began after the request, so that a lease from a
-//! former leader ends before a new one may count it as ended; the barrier never passes a live node.
+//! former leader ends before a new one may count it as ended; the barrier never passes a node that may hold a lease.
 //! Limits: one entry per node; LEASE_REQUESTS_MAX. Spec: contract D10, D11. See: docs/decisions/0008-takeover-waits-for-a-lease.md,
 //! docs/decisions/0046-acknowledgements-need-a-fresh-lease.md.
 

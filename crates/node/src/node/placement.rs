@@ -1,6 +1,6 @@
 //! Who lives, who leads and where replicas are: what a node does about membership.
 //!
-//! Owns: announcing this node, leases as control leader, declaring nodes lost, moving replicas towards
+//! Owns: announcing this node, leases as control leader, moving replicas towards
 //! their placement, telling control who members are, and nodes who the others are, forgetting replicas that are elsewhere. Does not: decide placement;
 //! control's state does.
 //! Invariants: a node asks for a lease only after it has applied its own announcement; a node that is declared dead
@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_codec::ReasonCode;
 use quorate_state::command::{Command, Duty, Removal};
-use quorate_state::control::{LEADER_LOST_LEVEL, NODES_TOLD_LEVEL, NodeStatus};
+use quorate_state::control::{NODES_TOLD_LEVEL, NodeStatus};
 use quorate_state::{CONTROL, Control, GroupId, Incarnation, LogIndex, NodeId, Reply};
 
 use super::Node;
@@ -272,34 +272,10 @@ impl Node {
             self.give_up_incarnation();
         }
         self.renew_lease(now);
-        self.tick_lease_table(now);
-    }
-
-    fn tick_lease_table(&mut self, now: Duration) {
-        let Some(table) = &mut self.lease_table else { return };
-        table.tick(now);
-        let live: Vec<(NodeId, Incarnation)> = self
-            .control()
-            .map(|control| {
-                control
-                    .nodes()
-                    .filter(|(record, status)| *status == NodeStatus::Live && record.id != self.id)
-                    .map(|(record, _)| (record.id, record.incarnation))
-                    .collect()
-            })
-            .unwrap_or_default();
-        // A command in the stream of this node may wait until another leader has given a lease.
-        let by_leader = self.control().is_some_and(|control| control.level() >= LEADER_LOST_LEVEL);
-        for (node, incarnation) in live {
-            let ended = self.lease_table.as_mut().is_some_and(|table| table.ended(node, incarnation, now));
-            if ended && self.lost.insert((node, incarnation)) {
-                if by_leader {
-                    self.lost_unproposed.push((node, incarnation));
-                } else {
-                    self.push(CONTROL, &Command::NodeLost { node, incarnation }, Op::Quiet);
-                }
-            }
+        if let Some(table) = &mut self.lease_table {
+            table.tick(now);
         }
+        self.tick_losses(now);
     }
 
     /// As control leader: a node asks for its lease.
@@ -343,7 +319,7 @@ impl Node {
         let Some(mut table) = self.lease_table.take() else { return };
         // Who is being declared lost may ask again before that is applied: it must not have a lease when it is.
         let granted = table.round_done(round, now, |node, incarnation| {
-            self.alive(node, incarnation) && !self.lost.contains(&(node, incarnation))
+            self.alive(node, incarnation) && !self.losses.is_declared(node, incarnation)
         });
         self.lease_table = Some(table);
         for Request { node, incarnation, number } in granted {
@@ -365,7 +341,7 @@ impl Node {
         self.routes_applied();
     }
 
-    /// As control leader: tells everybody how far all live nodes are.
+    /// As control leader: tells the live nodes how far all nodes are that may hold a lease.
     pub(super) fn move_barrier(&mut self) {
         let Some(mut table) = self.lease_table.take() else { return };
         let live: Vec<NodeId> = self
@@ -378,7 +354,8 @@ impl Node {
                     .collect()
             })
             .unwrap_or_default();
-        let moved = table.barrier(live.iter().copied());
+        let leased = self.lost_with_lease(&mut table);
+        let moved = table.barrier(live.iter().chain(&leased).copied());
         self.lease_table = Some(table);
         if let Some(index) = moved {
             for node in live {

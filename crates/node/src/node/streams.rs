@@ -219,7 +219,7 @@ impl Node {
             let id = group.id();
             let mut outboxes = self.outboxes.range((id, CONTROL)..=(id, GroupId(u32::MAX)));
             outboxes.any(|((_, to), outbox)| outbox.has_news(group.machine().outbox_awaited(*to)))
-                || (id == CONTROL && !self.lost_unproposed.is_empty())
+                || (id == CONTROL && !self.losses.unproposed.is_empty())
         };
         let waits = |group: &Group| group.may_propose(now) && (group.has_proposals(now) || news(group));
         !self.disk.is_log_full() && self.leads.iter().filter_map(|id| self.groups.get(id)).any(waits)
@@ -349,7 +349,7 @@ impl Node {
                 })
                 .collect();
             if id == CONTROL {
-                let lost = self.lost_unproposed.drain(..);
+                let lost = self.losses.unproposed.drain(..);
                 news.extend(lost.map(|(node, incarnation)| LeaderCommand::NodeLost { node, incarnation }));
             }
             let Err(kept) = group.propose(news, now) else { continue };
@@ -361,7 +361,7 @@ impl Node {
                         }
                     }
                     LeaderCommand::NodeLost { node, incarnation } => {
-                        self.lost_unproposed.push((node, incarnation));
+                        self.losses.unproposed.push((node, incarnation));
                     }
                     LeaderCommand::Tick | LeaderCommand::Takeover(_) => {}
                 }

@@ -30,6 +30,7 @@ mod membership;
 mod once;
 mod pace;
 mod quiet;
+mod refused;
 mod retained;
 mod shares;
 mod takeover;

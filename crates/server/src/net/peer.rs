@@ -11,6 +11,7 @@
 //! Limits: `PEER_OUTGOING_BYTES_MAX` per link (the raft link is dropped when full, the routing link drops the
 //! message), `FRAME_BYTES_MAX`, `PEER_HANDSHAKES_MAX`. See: docs/formats/peer-frame.md.
 
+mod knock;
 mod lane;
 
 use std::collections::{BTreeSet, HashMap};
@@ -49,6 +50,8 @@ pub trait LinkReceiver: Send + Sync + 'static {
     fn up(&self, peer: NodeId) -> BoxFuture<'_, ()>;
     /// The raft link to a peer is down; nothing of it comes later.
     fn down(&self, peer: NodeId) -> BoxFuture<'_, ()>;
+    /// After the raft link to a peer went down, nothing listened at its address.
+    fn refused(&self, peer: NodeId) -> BoxFuture<'_, ()>;
     /// Consumes the frames of a raft or routing link until the link fails or must be closed, and returns the reason.
     /// Called once per link, so frames cost no dynamic dispatch.
     fn read<'a>(&'a self, peer: NodeId, link: LinkKind, incoming: Incoming<'a>) -> BoxFuture<'a, PeerError>;
@@ -238,6 +241,8 @@ struct Peer {
     raft: Lane,
     routing: Lane,
     dial_now: [Notify; 2],
+    /// The raft link has gone down.
+    broke: Notify,
     dialled_by_us: bool,
     removed: watch::Sender<bool>,
     connected: AtomicBool,
@@ -355,6 +360,7 @@ impl Links {
                 raft: Lane::new(LinkKind::Raft, self.outgoing_bytes_max),
                 routing: Lane::new(LinkKind::Routing, self.outgoing_bytes_max),
                 dial_now: [Notify::new(), Notify::new()],
+                broke: Notify::new(),
                 dialled_by_us: own.name < place.name,
                 removed: watch::Sender::new(false),
                 connected: AtomicBool::new(false),
@@ -397,6 +403,7 @@ impl Links {
 
     fn spawn_tasks(self: &Arc<Self>, peer: &Arc<Peer>) {
         let mut tasks = self.tasks.lock();
+        tasks.spawn_on(knock::after_each_break(peer.clone(), self.receiver.clone()), &self.runtime);
         if peer.dialled_by_us {
             for kind in [LinkKind::Raft, LinkKind::Routing] {
                 let (links, peer) = (self.clone(), peer.clone());
@@ -852,6 +859,7 @@ impl Links {
         if kind == LinkKind::Raft {
             peer.connected.store(false, Ordering::Relaxed);
             self.receiver.down(peer.id).await;
+            peer.broke.notify_one();
             if !peer.dialled_by_us {
                 tracing::info!(peer = %peer.name, %error, "link to peer is down");
             }

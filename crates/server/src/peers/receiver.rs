@@ -235,6 +235,12 @@ impl LinkReceiver for PeerReceiver {
         })
     }
 
+    fn refused(&self, peer: NodeId) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.inbox.post_peer(vec![Event::PeerRefused(peer)], 0).await;
+        })
+    }
+
     fn snapshot(&self, peer: NodeId, connection: PeerConnection) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             match self.snapshots.get() {

@@ -1,7 +1,8 @@
 //! D11: one owner: once a new connection of a client got its CONNACK, nothing is acknowledged on an earlier one.
 //!
-//! Source: contract D11; [MQTT-3.1.4-3]. Judged by what leaves the nodes, in virtual time. A node whose clock has stood still may still answer
-//! what it had read before, for it was the owner then: of its answers only those to later publishes are judged.
+//! Source: contract D11; [MQTT-3.1.4-3]. Judged by what leaves the nodes, in virtual time. A node whose clock has stood still, or whose address
+//! was refused falsely, may still answer what it had read before, for it was the owner then: of its answers only those to later publishes are
+//! judged.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +16,7 @@ pub fn check(history: &History) -> Result<(), Broken> {
     let mut outlived: BTreeSet<Conn> = BTreeSet::new();
     for entry in &history.entries {
         match entry.event {
-            Event::LeaseOutlived { conn } => drop(outlived.insert(conn)),
+            Event::LeaseOutlived { conn } | Event::RefusedFalsely { conn } => drop(outlived.insert(conn)),
             // A CONNACK that such a node had ready does not take the session back from a later connection.
             Event::ServerConnack { client, conn }
                 if outlived.contains(&conn) && owner.get(&client) > Some(&conn) =>

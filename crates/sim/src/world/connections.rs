@@ -284,6 +284,12 @@ impl World {
                 self.history.marks.hit(Mark::LeaseOutlived);
                 self.history.push(self.now, Event::LeaseOutlived { conn: connection.conn });
             }
+            let refused =
+                process.refused_as == Some(connection.client.owner().incarnation) && now < process.lease_until;
+            if refused {
+                self.history.marks.hit(Mark::RefusedFalsely);
+                self.history.push(self.now, Event::RefusedFalsely { conn: connection.conn });
+            }
             let trust = match self.mutant {
                 Some(Mutant::LeaseIgnored) => Trust::Blind,
                 Some(Mutant::OldLeaseTrusted) => Trust::Clock,
@@ -291,7 +297,7 @@ impl World {
             };
             connection.turn(&process, now, timer, intake, trust);
             self.carry_out(place, &mut process, &mut connection);
-            self.flush(&mut process, &mut connection, outlived);
+            self.flush(&mut process, &mut connection, outlived || refused);
             if connection.client.is_closed() {
                 let at = self.arrival_at_client(connection.conn);
                 self.schedule_at(at, Occurrence::ClientEof(connection.conn));
@@ -378,7 +384,7 @@ impl World {
     }
 
     /// Sends what the connection says.
-    fn flush(&mut self, process: &mut Process, connection: &mut ServerConnection, outlived: bool) {
+    fn flush(&mut self, process: &mut Process, connection: &mut ServerConnection, may_be_lost: bool) {
         let conn = connection.conn;
         let Some(pipe) = self.pipes.get(&conn) else { return };
         let (client, version) = (pipe.client, pipe.version);
@@ -398,8 +404,8 @@ impl World {
                     }
                     self.history.push(self.now, Event::ServerConnack { client, conn });
                 }
-                // What an outlived node has read before it stood still is not judged by when its answer leaves.
-                Packet::PubAck(_) | Packet::SubAck(_) | Packet::UnsubAck(_) if !outlived => {
+                // What a node has read before it was declared lost is not judged by when its answer leaves.
+                Packet::PubAck(_) | Packet::SubAck(_) | Packet::UnsubAck(_) if !may_be_lost => {
                     self.history.push(self.now, Event::ServerAck { client, conn });
                 }
                 Packet::Publish(_) => self.delivered_at = self.now,

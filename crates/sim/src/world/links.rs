@@ -160,7 +160,23 @@ impl World {
             && process.links.remove(&peer).is_some()
         {
             process.from_peers.push(NodeEvent::PeerDown(peer));
+            self.knock(place, peer);
             self.schedule_work(place);
+        }
+    }
+
+    /// A process looks whether its peer still listens. Now and then a firewall says no for a peer that runs.
+    fn knock(&mut self, place: usize, peer: NodeId) {
+        let Some(there) = self.place_of(peer) else { return };
+        let lies = self.phase == super::Phase::Faults && self.random.permille(100);
+        match self.hosts[there].process.as_mut() {
+            Some(process) if lies => process.refused_as = Some(process.node.incarnation()),
+            // Or the machine is gone too, and nothing answers.
+            None if self.random.permille(700) => {}
+            Some(_) | None => return,
+        }
+        if let Some(process) = self.hosts[place].process.as_mut() {
+            process.from_peers.push(NodeEvent::PeerRefused(peer));
         }
     }
 

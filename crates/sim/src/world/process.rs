@@ -101,6 +101,8 @@ pub(super) struct Process {
     pub(super) policy: Policy,
     pub(super) revision: Revision,
     pub(super) lease_until: Duration,
+    /// The last incarnation of which a peer was told, falsely, that it listens no more.
+    pub(super) refused_as: Option<Incarnation>,
     pub(super) lease_requests: LeaseRequests,
     pub(super) lease_waiters: Waiters,
     pub(super) lease_incarnation: Incarnation,
@@ -470,6 +472,7 @@ impl World {
             policy: Policy::default(),
             revision: Revision::default(),
             lease_until: Duration::ZERO,
+            refused_as: None,
             lease_requests: LeaseRequests::default(),
             lease_waiters: Waiters::default(),
             lease_incarnation: record.incarnation,

@@ -5,7 +5,7 @@ use quorate_state::flow::{FlowSession, FlowTerms};
 
 use super::*;
 
-fn change(revision: u64) -> Operation {
+pub(super) fn change(revision: u64) -> Operation {
     let key = DefinitionKey { kind: text("user"), name: text("bob") };
     let record = ChangeRecord { revision: Revision(revision), ..ChangeRecord::default() };
     Operation::Define(Proposal {
@@ -20,7 +20,7 @@ impl World {
         self.members[&NodeId(node)].revision.0
     }
 
-    fn cut_off(&mut self, node: u64) {
+    pub(super) fn cut_off(&mut self, node: u64) {
         for other in (1..=3).filter(|other| *other != node) {
             self.cut.extend([(NodeId(node), NodeId(other)), (NodeId(other), NodeId(node))]);
         }

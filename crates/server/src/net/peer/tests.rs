@@ -20,7 +20,8 @@ enum Seen {
     Message(NodeId, LinkKind, Vec<u8>),
 }
 
-struct Recorder(mpsc::Sender<Seen>);
+/// Refusals go apart: they come at no fixed place among the rest.
+struct Recorder(mpsc::Sender<Seen>, mpsc::Sender<NodeId>);
 
 impl Recorder {
     async fn frames(&self, peer: NodeId, link: LinkKind, frames: Vec<Frame>) -> bool {
@@ -62,6 +63,11 @@ impl LinkReceiver for Recorder {
     fn down(&self, peer: NodeId) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let _gone_at_the_end = self.0.send(Seen::Down(peer)).await;
+        })
+    }
+    fn refused(&self, peer: NodeId) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let _gone_at_the_end = self.1.send(peer).await;
         })
     }
     fn snapshot(&self, peer: NodeId, mut connection: PeerConnection) -> BoxFuture<'_, ()> {
@@ -110,6 +116,7 @@ struct TestNode {
     local: Arc<Local>,
     links: Arc<Links>,
     seen: mpsc::Receiver<Seen>,
+    refused: mpsc::Receiver<NodeId>,
 }
 
 /// A message as the node encodes it: version and kind first.
@@ -156,11 +163,12 @@ impl TestNode {
         };
         let local = Arc::new(Local::new(hello).at(&address, configured));
         let (sender, seen) = mpsc::channel(10_000);
+        let (refusals, refused) = mpsc::channel(100);
         let runtime = tokio::runtime::Handle::current();
         let links =
-            Links::new(local.clone(), tls, Arc::new(Recorder(sender)), runtime, PEER_OUTGOING_BYTES_MAX);
+            Links::new(local.clone(), tls, Arc::new(Recorder(sender, refusals)), runtime, PEER_OUTGOING_BYTES_MAX);
         links.listen(listener);
-        TestNode { id: NodeId(id), name, address, local, links, seen }
+        TestNode { id: NodeId(id), name, address, local, links, seen, refused }
     }
 
     fn place(&self) -> PeerPlace {
@@ -237,6 +245,27 @@ async fn urgent_messages_go_before_large_ones_that_wait() {
     a.links.flush();
     for text in [&b"first"[..], b"later", &large, &large, &large] {
         assert_eq!(b.next().await, Seen::Message(a.id, LinkKind::Raft, text.to_vec()));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn peer_that_listens_no_more_is_reported_whoever_dials() {
+    for stays_dials in [true, false] {
+        let (a, b) = pair().await;
+        let (mut stays, goes) = if stays_dials { (a, b) } else { (b, a) };
+        goes.links.stop().await;
+        assert_eq!(stays.next().await, Seen::Down(goes.id));
+        assert_eq!(timeout(Duration::from_secs(20), stays.refused.recv()).await, Ok(Some(goes.id)));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn broken_link_to_a_peer_that_listens_is_no_refusal() {
+    let (mut a, mut b) = pair().await;
+    assert!(a.send(b.id, b"nonsense"));
+    for (node, other) in [(&mut a, NodeId(2)), (&mut b, NodeId(1))] {
+        assert_eq!([node.next().await, node.next().await], [Seen::Down(other), Seen::Up(other)]);
+        assert!(node.refused.is_empty());
     }
 }
 
