@@ -14,7 +14,7 @@ use crate::decode::DecodeError;
 use crate::limits::Limits;
 use crate::packet::{PacketId, PacketType, UserProperties};
 use crate::property::{PropertyId, PropertyRule};
-use crate::text::{self, Text};
+use crate::text::Text;
 use crate::topic::{self, TopicFilter, TopicName};
 
 /// What is wrong with a packet that is too short for its fields.
@@ -110,11 +110,7 @@ impl<'a> Reader<'a> {
 
     /// A UTF-8 encoded string.
     pub fn text(&mut self) -> Result<Text, DecodeError> {
-        let bytes = self.binary()?;
-        match text::check(&bytes) {
-            Ok(()) => Ok(text::checked(bytes)),
-            Err(source) => Err(DecodeError::Text { packet: self.packet, source }),
-        }
+        Text::new(self.binary()?).map_err(|source| DecodeError::Text { packet: self.packet, source })
     }
 
     /// A packet identifier [MQTT-2.2.1-3].

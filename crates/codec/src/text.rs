@@ -13,6 +13,7 @@ use std::hash::{Hash, Hasher};
 use std::ops::{Deref, Range};
 
 use bytes::Bytes;
+use bytestring::ByteString;
 use thiserror::Error;
 
 use crate::limits::TEXT_BYTES_MAX;
@@ -21,7 +22,7 @@ use crate::limits::TEXT_BYTES_MAX;
 ///
 /// A text keeps the whole buffer alive that it was decoded from: copy what is kept for long.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Default)]
-pub struct Text(Bytes);
+pub struct Text(ByteString);
 
 /// Why bytes are not a [`Text`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
@@ -49,8 +50,11 @@ impl Text {
     /// # Errors
     /// [`TextError`] for each rule that they break.
     pub fn new(bytes: Bytes) -> Result<Self, TextError> {
-        check(&bytes)?;
-        Ok(Self(bytes))
+        check_length(&bytes)?;
+        let text =
+            ByteString::try_from(bytes).map_err(|error| TextError::Utf8 { at: error.valid_up_to() })?;
+        check_null(text.as_bytes())?;
+        Ok(Self(text))
     }
 
     /// Copies a string.
@@ -58,8 +62,9 @@ impl Text {
     /// # Errors
     /// [`TextError::Null`] and [`TextError::TooLong`].
     pub fn parse(text: &str) -> Result<Self, TextError> {
-        check(text.as_bytes())?;
-        Ok(Self(Bytes::copy_from_slice(text.as_bytes())))
+        check_length(text.as_bytes())?;
+        check_null(text.as_bytes())?;
+        Ok(Self(ByteString::from(text)))
     }
 
     /// A text of the program itself, without copying it.
@@ -73,22 +78,28 @@ impl Text {
             assert!(*first != 0, "the text holds the null character");
             rest = after;
         }
-        Self(Bytes::from_static(text.as_bytes()))
+        Self(ByteString::from_static(text))
     }
 
-    /// The string. Checks the bytes again (about a nanosecond for each ten), because safe code has no other way.
+    /// A copy with storage of its own, which keeps no buffer alive.
+    #[must_use]
+    pub fn copied(&self) -> Self {
+        Self(ByteString::from(self.as_str()))
+    }
+
+    /// The string.
     pub fn as_str(&self) -> &str {
-        std::str::from_utf8(&self.0).expect("checked when the text was made")
+        &self.0
     }
 
     /// The bytes, to be shared.
     pub fn as_bytes(&self) -> &Bytes {
-        &self.0
+        self.0.as_bytes()
     }
 
     /// The bytes.
     pub fn into_bytes(self) -> Bytes {
-        self.0
+        self.0.into_bytes()
     }
 
     /// Length in bytes, at most `TEXT_BYTES_MAX`.
@@ -103,30 +114,16 @@ impl Text {
 
     /// The part of the text in this range of bytes, shared.
     pub(crate) fn slice(&self, range: Range<usize>) -> Self {
-        let text = Self(self.0.slice(range));
-        debug_assert!(std::str::from_utf8(&text.0).is_ok(), "cut between characters");
-        text
+        Self(self.0.slice(range))
     }
 }
 
-/// Bytes of text that another check than [`Text::new`] has found to be right.
-pub(crate) fn checked(bytes: Bytes) -> Text {
-    debug_assert!(check(&bytes).is_ok(), "checked by the caller");
-    Text(bytes)
+fn check_length(bytes: &[u8]) -> Result<(), TextError> {
+    if bytes.len() > TEXT_BYTES_MAX { Err(TextError::TooLong { bytes: bytes.len() }) } else { Ok(()) }
 }
 
-/// Checks the rules of [`Text`].
-pub(crate) fn check(bytes: &[u8]) -> Result<(), TextError> {
-    if bytes.len() > TEXT_BYTES_MAX {
-        return Err(TextError::TooLong { bytes: bytes.len() });
-    }
-    if let Err(error) = std::str::from_utf8(bytes) {
-        return Err(TextError::Utf8 { at: error.valid_up_to() });
-    }
-    if bytes.contains(&0) {
-        return Err(TextError::Null);
-    }
-    Ok(())
+fn check_null(bytes: &[u8]) -> Result<(), TextError> {
+    if bytes.contains(&0) { Err(TextError::Null) } else { Ok(()) }
 }
 
 impl TryFrom<Bytes> for Text {
@@ -182,13 +179,13 @@ impl Hash for Text {
 
 impl PartialEq<str> for Text {
     fn eq(&self, other: &str) -> bool {
-        self.0 == other.as_bytes()
+        self.as_str() == other
     }
 }
 
 impl PartialEq<&str> for Text {
     fn eq(&self, other: &&str) -> bool {
-        self.0 == other.as_bytes()
+        self.as_str() == *other
     }
 }
 

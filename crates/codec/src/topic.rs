@@ -72,6 +72,12 @@ impl TopicName {
         Self(text)
     }
 
+    /// As [`Text::copied`].
+    #[must_use]
+    pub fn copied(&self) -> Self {
+        Self(self.0.copied())
+    }
+
     /// The topic as a string.
     pub fn as_str(&self) -> &str {
         self.0.as_str()
@@ -112,6 +118,12 @@ impl TopicFilter {
         };
         check_filter(filter)?;
         Ok(Self(text))
+    }
+
+    /// As [`Text::copied`].
+    #[must_use]
+    pub fn copied(&self) -> Self {
+        Self(self.0.copied())
     }
 
     /// The filter as a string.

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use quorate_access::{Identity, Mode, Policy, Rights, WallTime};
-use quorate_codec::{Connect, PacketId, ReasonCode, Text, TopicFilter};
+use quorate_codec::{Connect, PacketId, ReasonCode, Text};
 pub use quorate_connection::{CloseCause, Ending, PacketRecord, Reading, Timer, Traffic};
 use quorate_connection::{Connection, Event};
 use quorate_state::command::SessionExpiry;
@@ -326,19 +326,22 @@ impl Client {
         self.finish_call(context, out, now);
     }
 
-    /// A message reached this connection directly. Dropped and counted when the session cannot take it.
+    /// Messages reached this connection directly: takes them as long as `next` gives one. Each is dropped and counted when the session
+    /// cannot take it.
     pub fn handle_direct(
         &mut self,
-        delivery: DirectDelivery,
+        mut next: impl FnMut(&mut Client) -> Option<DirectDelivery>,
         context: &Context<'_>,
         out: &mut ClientOutput,
         now: Duration,
     ) {
         self.begin_call(context, out, now);
-        match self.phase {
-            Phase::Open { .. } => self.deliver_direct(delivery, out, now),
-            Phase::Opening(_) | Phase::Proving(_) | Phase::Requested { .. } | Phase::Closed => {
-                out.dropped.push((DropReason::SessionEnded, 1))
+        while let Some(delivery) = next(self) {
+            match self.phase {
+                Phase::Open { .. } => self.deliver_direct(delivery, out, now),
+                Phase::Opening(_) | Phase::Proving(_) | Phase::Requested { .. } | Phase::Closed => {
+                    out.dropped.push((DropReason::SessionEnded, 1))
+                }
             }
         }
         self.finish_call(context, out, now);
@@ -800,18 +803,8 @@ fn is_for_the_node(reason: ReasonCode) -> bool {
         .contains(&reason)
 }
 
-/// A copy with its own storage: what is kept must not keep the client's whole input in memory.
-fn own_text(shared: &Text) -> Text {
-    text(shared.as_str())
-}
-
-/// As [`own_text`].
-fn own_filter(shared: &TopicFilter) -> TopicFilter {
-    TopicFilter::new(text(shared.as_str())).expect("a copy of a valid filter is valid")
-}
-
-fn text(copied: &str) -> Text {
-    Text::parse(copied).expect("a copy of a text, and what is made of numbers, is valid")
+fn text(made: &str) -> Text {
+    Text::parse(made).expect("what is made of texts and numbers is valid")
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use quorate_state::Voucher;
 use super::admission::Rejection;
 use super::denial::Denial;
 use super::login::{Login, Verdict};
-use super::{Client, Context, Phase, own_text, text};
+use super::{Client, Context, Phase, text};
 use crate::edge::ClientOutput;
 
 /// Where the principal of a connection comes from.
@@ -131,7 +131,7 @@ impl Client {
                 if connect.username.is_none() && !self.config.anonymous_allowed {
                     return Err(ReasonCode::NOT_AUTHORIZED);
                 }
-                let name = connect.username.as_ref().map(own_text).unwrap_or_default();
+                let name = connect.username.as_ref().map(Text::copied).unwrap_or_default();
                 quorate_state::Identity::new(name, Voucher::Nothing)
             }
         })

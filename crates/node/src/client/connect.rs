@@ -18,7 +18,7 @@ use super::claim::Claim;
 use super::limits::CLIENT_ID_BYTES_MAX;
 use super::publish::encode_properties;
 use super::worker::{is_worker, note_property};
-use super::{Client, Context, DurableSession, Phase, Pressure, Principal, own_text, positions, text};
+use super::{Client, Context, DurableSession, Phase, Pressure, Principal, positions, text};
 use crate::durable::Durable;
 use crate::edge::{ClientOutput, ClientRequest, ConnectRequest, Lineage, LocalChange};
 use crate::system_topics::is_read_only;
@@ -95,7 +95,7 @@ impl Client {
             Err(reason) => return self.refuse_connect(reason, out),
         };
         let assigned = self.assigned_client_id(connect);
-        let client_id = assigned.clone().unwrap_or_else(|| own_text(&connect.client_id));
+        let client_id = assigned.clone().unwrap_or_else(|| connect.client_id.copied());
         self.client_hash = client_hash(client_id.as_str());
         let expiry = self.capped(requested_expiry(connect));
         // Messages of a transient session are in no log.

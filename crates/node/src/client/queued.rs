@@ -7,7 +7,7 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_codec::{QoS, Text, TopicName};
+use quorate_codec::QoS;
 use quorate_state::Message;
 
 use super::limits::{QUEUED_COPY_BYTES_MAX, QUEUED_MESSAGE_OVERHEAD_BYTES};
@@ -54,9 +54,11 @@ pub(super) fn owned(shared: Arc<DirectMessage>) -> Arc<DirectMessage> {
     if message.topic.text().len() + message.properties.len() + message.payload.len() > QUEUED_COPY_BYTES_MAX {
         return shared;
     }
-    let copy = |bytes: &Bytes| Bytes::copy_from_slice(bytes);
-    let topic = Text::new(copy(message.topic.text().as_bytes())).expect("a copy of a valid text is valid");
-    let topic = TopicName::new(topic).expect("a copy of a valid topic name is valid");
-    let [properties, payload] = [copy(&message.properties), copy(&message.payload)];
-    Arc::new(DirectMessage { message: Message { topic, properties, payload, ..message.clone() } })
+    let Message { qos, retain, expiry_s, publisher, .. } = *message;
+    let topic = message.topic.copied();
+    let [properties, payload] =
+        [&message.properties, &message.payload].map(|bytes| Bytes::copy_from_slice(bytes));
+    Arc::new(DirectMessage {
+        message: Message { topic, qos, retain, expiry_s, publisher, properties, payload },
+    })
 }

@@ -12,7 +12,6 @@ use quorate_access::Quota;
 use quorate_codec::TopicFilter;
 
 use super::limits::{QUOTA_DEBT_MAX, RATE_BURST};
-use super::own_filter;
 
 /// The meters of one connection. Each is the time at which all that it was charged is paid for.
 #[derive(Debug, Default)]
@@ -52,7 +51,7 @@ impl Rates {
         }
         match meter {
             Some(meter) => *meter = paid_at,
-            None => drop(self.topics.insert(own_filter(filter), paid_at)),
+            None => drop(self.topics.insert(filter.copied(), paid_at)),
         }
         true
     }

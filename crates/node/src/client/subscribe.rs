@@ -16,9 +16,9 @@ use std::collections::{BTreeSet, VecDeque};
 use quorate_codec::{PacketId, QoS, ReasonCode, Subscribe, TopicFilter, Unsubscribe};
 use quorate_state::command::SubscribeFilter;
 
+use super::Client;
 use super::limits::MARKS_WAIT_MAX;
 use super::system::wants_values;
-use super::{Client, own_filter};
 use crate::edge::{ClientOutput, ClientRequest, LocalChange};
 
 /// Subscriptions and what waits for the cluster.
@@ -182,7 +182,7 @@ impl Client {
                 continue;
             }
             let subscription = SubscribeFilter {
-                filter: own_filter(filter),
+                filter: filter.copied(),
                 options: *options,
                 identifier: subscribe.identifier,
             };
@@ -237,7 +237,7 @@ impl Client {
 
     /// UNSUBSCRIBE was read.
     pub(super) fn unsubscribe(&mut self, unsubscribe: &Unsubscribe, out: &mut ClientOutput) {
-        let filters: Vec<TopicFilter> = unsubscribe.filters.iter().map(own_filter).collect();
+        let filters: Vec<TopicFilter> = unsubscribe.filters.iter().map(TopicFilter::copied).collect();
         for filter in &filters {
             self.remove_local(filter, out);
         }

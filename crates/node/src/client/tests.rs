@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorate_access::{Policy, WallTime};
 use quorate_codec::{
     Ack, Limits, Packet, ProtocolVersion, Publish, PublishProperties, PublishQoS, QoS, RetainHandling, Role,
-    Subscribe, SubscriptionOptions, TopicName, Unsubscribe,
+    Subscribe, SubscriptionOptions, TopicFilter, TopicName, Unsubscribe,
 };
 use quorate_state::command::{RouteTarget, SubscribeFilter};
 use quorate_state::definitions::Revision;
@@ -179,7 +179,8 @@ impl Harness {
     }
 
     fn direct(&mut self, delivery: DirectDelivery) {
-        self.call(|client, context, out, now| client.handle_direct(delivery, context, out, now));
+        let mut one = Some(delivery);
+        self.call(|client, context, out, now| client.handle_direct(|_| one.take(), context, out, now));
     }
 
     fn timeout(&mut self) {

@@ -22,7 +22,7 @@ use super::admission::Rejection;
 use super::denial::{Attempt, Denial};
 use super::gate::Ruling;
 use super::limits::{FLOW_NOTE_BYTES_MAX, FLOW_REPORT_BYTES_MAX};
-use super::{Client, Context, Phase, own_text, positions};
+use super::{Client, Context, Phase, positions};
 use crate::edge::{ClientOutput, ConnectRequest};
 
 /// In CONNECT it says that the client wants to work a flow; in CONNACK it holds the definition.
@@ -131,7 +131,7 @@ impl Client {
         }
         // A stopped worker keeps all others out.
         self.connection.hold_output_to_keep_alive();
-        let client_id = own_text(&connect.client_id);
+        let client_id = connect.client_id.copied();
         self.client_hash = client_hash(client_id.as_str());
         let request = ConnectRequest {
             principal: quorate_state::Identity::new(client_id.clone(), Voucher::Flow),

@@ -999,7 +999,10 @@ fn node_that_is_being_declared_lost_gets_no_lease_any_more() {
     let ticks = u32::try_from(limits::LEASE_WAIT.as_millis() / limits::TICK.as_millis()).unwrap() + 2;
     run(&mut world, ticks, true);
     assert_eq!(leader_of(&world), leader);
-    assert!(!world.members[&leader].node.lost.is_empty(), "the leader declares it lost");
+    assert!(
+        world.members[&leader].node.losses.is_declared(lost, Incarnation(1)),
+        "the leader declares it lost"
+    );
     let before = world.members[&lost].lease_until;
     run(&mut world, 5, false);
     assert_eq!(leader_of(&world), leader);

@@ -481,13 +481,14 @@ impl ConnectionTask {
         let (mailbox, trace) = (&self.mailbox, &mut self.trace);
         self.shared.with_context(|context, now| {
             let before = waiting.len();
-            while takes_direct(client) {
-                let Some(delivery) = waiting.pop_front() else { break };
+            let next = |client: &mut Client| {
+                let delivery = takes_direct(client).then(|| waiting.pop_front()).flatten()?;
                 if let Some(trace) = trace {
                     trace.direct(&delivery.message.message, delivery.qos, now);
                 }
-                client.handle_direct(delivery, context, out, now);
-            }
+                Some(delivery)
+            };
+            client.handle_direct(next, context, out, now);
             if waiting.len() < before {
                 mailbox.progressed(now);
             }

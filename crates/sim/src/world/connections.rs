@@ -284,8 +284,8 @@ impl World {
                 self.history.marks.hit(Mark::LeaseOutlived);
                 self.history.push(self.now, Event::LeaseOutlived { conn: connection.conn });
             }
-            let refused =
-                process.refused_as == Some(connection.client.owner().incarnation) && now < process.lease_until;
+            let refused = process.refused_as == Some(connection.client.owner().incarnation)
+                && now < process.lease_until;
             if refused {
                 self.history.marks.hit(Mark::RefusedFalsely);
                 self.history.push(self.now, Event::RefusedFalsely { conn: connection.conn });
@@ -556,8 +556,8 @@ impl ServerConnection {
         while let Some(event) = self.events.pop_front() {
             self.client.handle_event(event, &context, out, now);
         }
-        while let Some(delivery) = self.direct.pop_front() {
-            self.client.handle_direct(delivery, &context, out, now);
+        if !self.direct.is_empty() {
+            self.client.handle_direct(|_| self.direct.pop_front(), &context, out, now);
         }
         if !self.input.is_empty() && self.client.wants_read() {
             self.client.handle_bytes(&mut self.input, &context, out, now);

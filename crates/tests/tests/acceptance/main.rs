@@ -28,6 +28,7 @@ mod rescue;
 mod retained;
 mod revocation;
 mod rolling;
+mod scale;
 mod shares;
 mod sites;
 mod slow;

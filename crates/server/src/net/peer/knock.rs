@@ -24,6 +24,7 @@ pub(super) async fn after_each_break(peer: Arc<Peer>, receiver: Arc<dyn LinkRece
         }
         if refuses(&peer).await {
             receiver.refused(peer.id).await;
+            tracing::info!(peer = %peer.name, "peer refuses connections; its process seems to have ended");
         }
     }
 }

@@ -165,8 +165,13 @@ impl TestNode {
         let (sender, seen) = mpsc::channel(10_000);
         let (refusals, refused) = mpsc::channel(100);
         let runtime = tokio::runtime::Handle::current();
-        let links =
-            Links::new(local.clone(), tls, Arc::new(Recorder(sender, refusals)), runtime, PEER_OUTGOING_BYTES_MAX);
+        let links = Links::new(
+            local.clone(),
+            tls,
+            Arc::new(Recorder(sender, refusals)),
+            runtime,
+            PEER_OUTGOING_BYTES_MAX,
+        );
         links.listen(listener);
         TestNode { id: NodeId(id), name, address, local, links, seen, refused }
     }

@@ -1,0 +1,178 @@
+//! Ten times the usual size: everything still works, and the figures show what it costs. See: docs/benchmarks.md, "Scale".
+
+use std::time::Instant;
+
+use quorate_tests::Cluster;
+use quorate_tests::raw::{Connect, Packet, Raw, publish_bytes, subscribe_bytes};
+
+/// Clients that create sessions at once.
+const CLIENTS: usize = 50;
+const FILTERS_PER_SESSION: usize = 10;
+/// Publishes that are sent together.
+const BURST: usize = 1000;
+/// Reason code: a limit is reached.
+const QUOTA_EXCEEDED: u8 = 0x97;
+
+/// A cluster, and the figures that were taken of it.
+struct Run {
+    cluster: Cluster,
+    line: String,
+}
+
+impl Run {
+    fn start(what: &str, size: usize) -> Run {
+        let cluster = Cluster::start(&format!("scale-{what}-{size}"), 3).unwrap();
+        let mut run = Run { cluster, line: format!("{size} {what}:") };
+        run.weigh("empty");
+        run
+    }
+
+    fn time<T>(&mut self, what: &str, work: impl FnOnce(&mut Cluster) -> T) -> T {
+        let begin = Instant::now();
+        let result = work(&mut self.cluster);
+        self.line += &format!(" {what} {:.1} ms;", begin.elapsed().as_secs_f64() * 1000.0);
+        result
+    }
+
+    /// Notes the resident memory of the largest node.
+    fn weigh(&mut self, when: &str) {
+        let sizes = self.cluster.nodes.iter().map(|node| node.resident_bytes().unwrap());
+        self.line += &format!(" {when} {} MiB;", sizes.max().unwrap() >> 20);
+    }
+
+    fn restart(&mut self) {
+        self.cluster.kill_all().unwrap();
+        self.time("restart", |cluster| {
+            (0..3).for_each(|place| cluster.restart(place).unwrap());
+            (0..3).for_each(|place| cluster.wait_ready(place).unwrap());
+        });
+        self.weigh("restarted");
+    }
+
+    fn operate(&mut self, command: &[&str]) {
+        let output = self.time(&command.join(" "), |cluster| cluster.operate(0, command).unwrap());
+        assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+    }
+
+    fn end(self) {
+        self.cluster.check_log().unwrap();
+        println!("{}", self.line);
+    }
+}
+
+fn connect(cluster: &Cluster, place: usize, connect: &Connect) -> (Raw, bool) {
+    Raw::connect(cluster.node(place % 3).mqtt_port, connect).unwrap()
+}
+
+/// Subscribes in one packet, and gives the reason code of the last filter.
+fn subscribe(raw: &mut Raw, filters: impl Iterator<Item = String>) -> u8 {
+    let filters: Vec<String> = filters.collect();
+    raw.send(&subscribe_bytes(1, &filters.iter().map(String::as_str).collect::<Vec<_>>())).unwrap();
+    match raw.read().unwrap() {
+        Some(Packet::Suback { reason, .. }) => reason,
+        other => panic!("SUBACK expected, got {other:?}"),
+    }
+}
+
+/// Publishes to each topic with QoS 1. All must be acknowledged with this reason code.
+fn publish(cluster: &Cluster, topics: &[String], retain: bool, expected: u8) {
+    let (mut raw, _) = connect(cluster, 0, &Connect::transient("publisher"));
+    for burst in topics.chunks(BURST) {
+        let packets = burst.iter().zip(1..).map(|(topic, id)| publish_bytes(topic, b"on", retain, Some(id)));
+        raw.send(&packets.flatten().collect::<Vec<u8>>()).unwrap();
+        for topic in burst {
+            let answer = raw.read().unwrap();
+            let is_taken = matches!(answer, Some(Packet::Puback { reason, .. }) if reason == expected);
+            assert!(is_taken, "{topic}: {answer:?}");
+        }
+    }
+    raw.disconnect().unwrap();
+}
+
+/// Has `CLIENTS` threads share the sessions, and connect to each once.
+fn visit_sessions(cluster: &Cluster, count: usize, visit: impl Fn(usize, &mut Raw, bool) + Sync) {
+    let ports = cluster.ports_from(0);
+    std::thread::scope(|scope| {
+        for first in 0..CLIENTS {
+            let (ports, visit) = (&ports, &visit);
+            scope.spawn(move || {
+                for number in (first..count).step_by(CLIENTS) {
+                    let connect = Connect::durable(&format!("pump-{number}"));
+                    let (mut raw, present) = Raw::connect(ports[number % 3], &connect).unwrap();
+                    visit(number, &mut raw, present);
+                    raw.disconnect().unwrap();
+                }
+            });
+        }
+    });
+}
+
+#[test]
+#[ignore = "minutes long; see CONTRIBUTING.md"]
+fn hundred_thousand_sessions_with_a_million_filters_get_their_messages() {
+    for count in [10_000, 100_000] {
+        let mut run = Run::start("sessions", count);
+        let filter = |number: usize, part: usize| format!("plant/{number}/{part}");
+        run.time("create", |cluster| {
+            visit_sessions(cluster, count, |number, raw, _| {
+                assert_eq!(subscribe(raw, (0..FILTERS_PER_SESSION).map(|part| filter(number, part))), 1);
+            });
+        });
+        run.weigh("filled");
+        let topics: Vec<String> =
+            (0..count).map(|number| filter(number, number % FILTERS_PER_SESSION)).collect();
+        run.time("publish to each", |cluster| publish(cluster, &topics, false, 0));
+        run.operate(&["status"]);
+        run.operate(&["queues"]);
+        run.restart();
+        run.time("resume each", |cluster| {
+            visit_sessions(cluster, count, |number, raw, present| {
+                assert!(present, "session {number}");
+                assert_eq!(raw.receive().unwrap().topic, topics[number]);
+            });
+        });
+        run.end();
+    }
+}
+
+#[test]
+#[ignore = "minutes long; see CONTRIBUTING.md"]
+fn million_retained_topics_are_all_given_to_one_filter() {
+    for count in [100_000, 1_000_000] {
+        let mut run = Run::start("retained", count);
+        let topics: Vec<String> = (0..count).map(|number| format!("plant/{number}/state")).collect();
+        run.time("store", |cluster| publish(cluster, &topics, true, 0));
+        run.weigh("filled");
+        run.restart();
+        for (filter, expected) in [("plant/77/+", 1), ("plant/+/state", count)] {
+            let (mut raw, _) = connect(&run.cluster, 1, &Connect::transient("reader"));
+            let mut got: Vec<String> = run.time(filter, |_| {
+                raw.subscribe(filter).unwrap();
+                (0..expected).map(|_| raw.receive().unwrap().topic).collect()
+            });
+            got.sort_unstable();
+            got.dedup();
+            assert_eq!(got.len(), expected, "{filter}");
+        }
+        run.end();
+    }
+}
+
+#[test]
+#[ignore = "minutes long; see CONTRIBUTING.md"]
+fn session_takes_ten_thousand_filters_and_refuses_one_more() {
+    for (count, one_more) in [(1000, 1), (10_000, QUOTA_EXCEEDED)] {
+        let mut run = Run::start("filters", count);
+        let (session, filter) = (Connect::durable("gateway"), |number| format!("plant/{number}/state"));
+        let (mut raw, _) = connect(&run.cluster, 0, &session);
+        assert_eq!(run.time("subscribe", |_| subscribe(&mut raw, (0..count).map(filter))), 1);
+        assert_eq!(run.time("one more", |_| subscribe(&mut raw, (count..=count).map(filter))), one_more);
+        run.weigh("filled");
+        raw.disconnect().unwrap();
+        publish(&run.cluster, &[filter(count - 1)], false, 0);
+        let (mut raw, present) = run.time("resume", |cluster| connect(cluster, 0, &session));
+        assert!(present);
+        assert_eq!(raw.receive().unwrap().topic, filter(count - 1));
+        run.end();
+    }
+}
