@@ -221,6 +221,10 @@ pub const LISTING_BODIES_MAX: usize = 64;
 /// Log bytes of a group after which it is checkpointed.
 pub const CHECKPOINT_LOG_BYTES: u64 = 16 * 1024 * 1024;
 
+/// Changed routes, subscriptions and retained topics of a group after which it is checkpointed. The worker encodes them in one turn, and
+/// the hundreds of thousands that fit in `CHECKPOINT_LOG_BYTES` would cost it its lease.
+pub const CHECKPOINT_RECORDS: usize = 16_384;
+
 /// Decided changes of the definitions that wait for the barrier; with one more, the oldest is never answered. 100 bytes each.
 pub const DEFINITION_ANSWERS_MAX: usize = 1024;
 

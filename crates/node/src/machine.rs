@@ -179,6 +179,11 @@ impl Machine {
         both!(self, machine => machine.changes())
     }
 
+    /// About how many records [`Machine::changes`] would give.
+    pub fn changed_records(&self) -> usize {
+        both!(self, machine => machine.changed_records())
+    }
+
     /// Whether a message of that entry is still referred to.
     pub fn live(&self, index: LogIndex) -> bool {
         both!(self, machine => machine.live(index))

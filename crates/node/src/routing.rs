@@ -402,7 +402,7 @@ impl Routing {
         let targets = if filter.is_shared() {
             self.share_routes.entry(filter)
         } else {
-            self.routes.entry(filter.as_str(), Vec::new)
+            self.routes.entry(filter.as_str(), || Vec::with_capacity(1))
         };
         match targets.binary_search(&target) {
             Ok(_) => false,
@@ -441,7 +441,7 @@ impl Routing {
         let subscribers = if subscription.filter.is_shared() {
             self.share_members.entry(&subscription.filter)
         } else {
-            self.local.entry(subscription.filter.as_str(), Vec::new)
+            self.local.entry(subscription.filter.as_str(), || Vec::with_capacity(1))
         };
         match subscribers.binary_search_by_key(&conn, |old| old.conn) {
             // [MQTT-3.8.4-3] a subscription with the same filter is replaced.

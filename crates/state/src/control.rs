@@ -21,7 +21,7 @@ use crate::hash::partition_of_client;
 use crate::ids::{CONTROL, GroupId, Incarnation, LogIndex, MessageRef, NodeId, Timestamp};
 use crate::limits::LISTENERS_PER_NODE_MAX;
 use crate::site::{Standing, Takeover};
-use crate::wire::{Reader, own_filter, own_text};
+use crate::wire::Reader;
 
 mod checkpoint;
 mod history;
@@ -29,6 +29,7 @@ mod plan;
 mod refound;
 mod removal;
 mod site;
+mod targets;
 
 pub use history::{Ancestor, History};
 pub use removal::{MemberState, Move, RemovalState};
@@ -183,7 +184,7 @@ pub struct Control {
     /// What an operator has set in place of the limits that the cluster began with.
     limits: Option<SessionLimits>,
     placement: BTreeMap<GroupId, Vec<NodeId>>,
-    routes: BTreeMap<TopicFilter, BTreeSet<RouteTarget>>,
+    routes: BTreeMap<TopicFilter, targets::Targets>,
     listeners: BTreeMap<NodeId, Vec<AdvertisedListener>>,
     /// Nodes that operators want gone.
     wishes: BTreeMap<NodeId, Wish>,
@@ -433,7 +434,7 @@ impl Control {
         if self.is_guests(target) {
             return;
         }
-        let filter = own_filter(filter);
+        let filter = filter.copied();
         if self.routes.entry(filter.clone()).or_default().insert(target) {
             self.dirty_routes.insert(filter.clone());
             effects.push(Effect::RouteChanged { filter, target, added: true });
@@ -445,13 +446,13 @@ impl Control {
             return;
         }
         let Some(targets) = self.routes.get_mut(filter) else { return };
-        if !targets.remove(&target) {
+        if !targets.remove(target) {
             return;
         }
         if targets.is_empty() {
             self.routes.remove(filter);
         }
-        let filter = own_filter(filter);
+        let filter = filter.copied();
         self.dirty_routes.insert(filter.clone());
         effects.push(Effect::RouteChanged { filter, target, added: false });
     }
@@ -539,8 +540,8 @@ impl Control {
             return;
         }
         let own = |listener: &AdvertisedListener| AdvertisedListener {
-            name: own_text(&listener.name),
-            address: own_text(&listener.address),
+            name: listener.name.copied(),
+            address: listener.address.copied(),
         };
         self.listeners.insert(id, listeners.iter().map(own).collect());
         self.listeners.retain(|_, listeners| !listeners.is_empty());
@@ -853,14 +854,14 @@ fn initial_voters(group: GroupId, nodes: &[NodeId], replication: u32) -> Vec<Nod
 fn own_record(record: &NodeRecord) -> NodeRecord {
     NodeRecord {
         id: record.id,
-        name: own_text(&record.name),
+        name: record.name.copied(),
         disk: record.disk,
         incarnation: record.incarnation,
-        peer: own_text(&record.peer),
-        mqtt: own_text(&record.mqtt),
-        admin: own_text(&record.admin),
-        zone: own_text(&record.zone),
-        version: own_text(&record.version),
+        peer: record.peer.copied(),
+        mqtt: record.mqtt.copied(),
+        admin: record.admin.copied(),
+        zone: record.zone.copied(),
+        version: record.version.copied(),
         level: record.level,
     }
 }

@@ -16,7 +16,6 @@ use crate::limits::{
     CHANGE_RECORD_BYTES_MAX, CHANGE_RECORDS_MAX, DEFINITION_CHANGE_BYTES_MAX, DEFINITION_EDITS_MAX,
     DEFINITION_KEY_BYTES_MAX, DEFINITIONS_BYTES_MAX, DEFINITIONS_MAX,
 };
-use crate::wire::own_text;
 
 mod checkpoint;
 #[cfg(test)]
@@ -162,7 +161,7 @@ impl Definitions {
         let mut edits: Vec<Edit> = Vec::with_capacity(proposal.edits.len());
         for (key, document) in &proposal.edits {
             // Copies, because a slice would keep the whole entry in memory.
-            let key = self.own_key(key.kind.as_str(), own_text(&key.name)).expect("the kind was a text");
+            let key = self.own_key(key.kind.as_str(), key.name.copied()).expect("the kind was a text");
             let document = document.as_deref().map(Bytes::copy_from_slice);
             self.set(key.clone(), document.clone());
             self.dirty_documents.insert(key.clone());
@@ -225,6 +224,6 @@ fn size(key: &DefinitionKey, document: Option<&Bytes>) -> usize {
 }
 
 fn own_record(record: &ChangeRecord) -> ChangeRecord {
-    let [who, from, what] = [&record.who, &record.from, &record.what].map(own_text);
+    let [who, from, what] = [&record.who, &record.from, &record.what].map(Text::copied);
     ChangeRecord { who, from, what, ..*record }
 }

@@ -17,7 +17,7 @@ use crate::ids::{Epoch, Incarnation, MessageRef, NodeId, Owner};
 use crate::limits::DISPLACED_MAX;
 use crate::reply::{owner, put_owner};
 use crate::will::{OwedWill, message_ref, put_message_ref};
-use crate::wire::{DecodeError, Reader, own_text, put_text};
+use crate::wire::{DecodeError, Reader, put_text};
 
 /// All such connections of a partition, by the epoch they had.
 #[derive(Clone, Default, Debug)]
@@ -134,7 +134,7 @@ impl Displaced {
     pub(crate) fn restore(&mut self, epoch: Epoch, content: &Bytes) -> Result<(), DecodeError> {
         let mut reader = Reader::new(content);
         let owner = owner(&mut reader)?;
-        let client_id = own_text(&reader.text()?);
+        let client_id = reader.text()?.copied();
         let at = reader.at();
         let kind = reader.u8()?;
         let client = match kind {

@@ -13,7 +13,7 @@ use quorate_codec::TopicFilter;
 
 use crate::ids::{GroupId, LogIndex, MessageRef, ShareId, ShareVersion};
 use crate::queue::Queued;
-use crate::wire::{DecodeError, Reader, own_filter, put_count, put_text};
+use crate::wire::{DecodeError, Reader, put_count, put_text};
 
 /// Where a message of a share group comes from.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -53,7 +53,7 @@ impl JoinedShares {
     /// The group of a subscription.
     pub(crate) fn confirm(&mut self, home: GroupId, share: ShareId, filter: &TopicFilter) {
         self.forget(filter);
-        self.groups.insert((home, share), own_filter(filter));
+        self.groups.insert((home, share), filter.copied());
     }
 
     /// There is no subscription any more.
@@ -145,7 +145,7 @@ impl JoinedShares {
         let mut joined_shares = Self { version: ShareVersion(reader.u64()?), ..Self::default() };
         for _ in 0..reader.length()? {
             let group = (GroupId(reader.u32()?), ShareId(reader.u64()?));
-            joined_shares.groups.insert(group, own_filter(&reader.topic_filter()?));
+            joined_shares.groups.insert(group, reader.topic_filter()?.copied());
         }
         for _ in 0..reader.length()? {
             let place = (LogIndex(reader.u64()?), reader.u32()?);

@@ -13,9 +13,7 @@ use crate::ids::{
     ShareVersion, StreamSeq,
 };
 use crate::resource::{EventOutcome, Verdict};
-use crate::wire::{
-    DecodeError, Reader, options_byte, own_filter, own_text, put_count, put_optional_u32, put_text,
-};
+use crate::wire::{DecodeError, Reader, options_byte, put_count, put_optional_u32, put_text};
 
 const REJECTED: u8 = 1;
 const CONNECTED: u8 = 2;
@@ -139,7 +137,7 @@ impl Reply {
             CONNECT_REFUSED => Ok(Self::ConnectRefused(reader.reason()?)),
             tag @ (CONNECTED | CONNECTED_OWING) => Self::read_connected(reader, tag, None, Text::default()),
             OF_FLOW => {
-                let (acknowledged, note, at) = (position(reader)?, own_text(&reader.text()?), reader.at());
+                let (acknowledged, note, at) = (position(reader)?, reader.text()?.copied(), reader.at());
                 match reader.u8()? {
                     tag @ (CONNECTED | CONNECTED_OWING) => {
                         Self::read_connected(reader, tag, Some(acknowledged), note)
@@ -183,7 +181,7 @@ impl Reply {
             NOT_FOUND => Ok(Self::NotFound),
             UNSETTLED => Ok(Self::Unsettled),
             JOINED => Ok(Self::Joined { node: NodeId(reader.u64()?) }),
-            REFUSED => Ok(Self::Refused(own_text(&reader.text()?))),
+            REFUSED => Ok(Self::Refused(reader.text()?.copied())),
             tag => Err(DecodeError::Tag { tag, at }),
         }
     }
@@ -206,7 +204,7 @@ impl Reply {
         let mut subscriptions = Vec::new();
         for _ in 0..reader.length()? {
             let SubscribeFilter { filter, options, identifier } = subscribe_filter(reader)?;
-            subscriptions.push(SubscribeFilter { filter: own_filter(&filter), options, identifier });
+            subscriptions.push(SubscribeFilter { filter: filter.copied(), options, identifier });
         }
         let version = ShareVersion(reader.u64()?);
         Ok(Self::Connected {

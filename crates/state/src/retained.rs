@@ -184,6 +184,11 @@ impl Retained {
         self.topics.iter().map(|(topic, message)| (&**topic, message.encode()))
     }
 
+    /// How many topics have changed since the last checkpoint.
+    pub(crate) fn changed(&self) -> usize {
+        self.dirty.len()
+    }
+
     /// Topics that differ from the checkpoint, with their content or `None`; from now on the checkpoint has them.
     pub(crate) fn changes(&mut self) -> impl Iterator<Item = (Box<str>, Option<Vec<u8>>)> {
         let dirty = std::mem::take(&mut self.dirty);

@@ -28,7 +28,7 @@ use crate::joined_shares::JoinedShares;
 use crate::queue::{Queue, Queued};
 use crate::reply::{expiry, owner, put_expiry, put_owner};
 use crate::will::{HeldWill, message_ref, put_message_ref};
-use crate::wire::{DecodeError, Reader, own_text, put_text};
+use crate::wire::{DecodeError, Reader, put_text};
 
 /// What of a session differs from the checkpoint.
 pub(crate) mod dirty {
@@ -200,8 +200,8 @@ impl Session {
 
     pub(crate) fn decode(id: SessionId, content: &Bytes) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(content);
-        let client_id = own_text(&reader.text()?);
-        let name = own_text(&reader.text()?);
+        let client_id = reader.text()?.copied();
+        let name = reader.text()?.copied();
         let epoch = Epoch(reader.u64()?);
         let presence = if reader.flag()? {
             Presence::Online(owner(&mut reader)?)
@@ -211,7 +211,7 @@ impl Session {
         let receive_max = reader.u16()?;
         let expiry = expiry(&mut reader)?;
         let (durable, voucher, positions) = flag_and_voucher(&mut reader)?;
-        let issuer = own_text(&issuer(&mut reader, voucher)?);
+        let issuer = issuer(&mut reader, voucher)?.copied();
         let at = reader.at();
         let client = match reader.u8()? {
             0 => None,

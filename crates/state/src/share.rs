@@ -16,7 +16,7 @@ use crate::ids::{GroupId, MessageRef, SessionId, ShareId, ShareVersion, StreamSe
 use crate::queue::{Queue, Queued};
 use crate::record::{Changes, Key, KeyReader, RestoreError, kind};
 use crate::topic_trie::TopicTrie;
-use crate::wire::{DecodeError, Reader, own_filter, put_count, put_optional_u32, put_text, qos_bits};
+use crate::wire::{DecodeError, Reader, put_count, put_optional_u32, put_text, qos_bits};
 
 /// What a member asked for.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -272,7 +272,7 @@ impl Share {
     fn decode(id: ShareId, content: &Bytes) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(content);
         let at = reader.at();
-        let mut share = Self::new(id, own_filter(&reader.topic_filter()?));
+        let mut share = Self::new(id, reader.topic_filter()?.copied());
         if !share.filter.is_shared() {
             return Err(DecodeError::Topic { at });
         }
@@ -427,7 +427,7 @@ impl Shares {
     /// A new group without members.
     pub(crate) fn create(&mut self, filter: &TopicFilter, route: StreamSeq) -> ShareId {
         self.last = ShareId(self.last.0 + 1);
-        let mut share = Share::new(self.last, own_filter(filter));
+        let mut share = Share::new(self.last, filter.copied());
         share.route = route;
         self.dirty.insert(self.last);
         self.add(share);

@@ -50,7 +50,8 @@ enum Sessions {
 
 impl Subscribers {
     pub(crate) fn new(route: StreamSeq) -> Self {
-        Self { route, sessions: Sessions::Few(Vec::new()) }
+        // Most filters have one subscriber, and a vector would begin with room for four.
+        Self { route, sessions: Sessions::Few(Vec::with_capacity(1)) }
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -268,16 +268,6 @@ pub(crate) fn put_optional_u32(out: &mut BytesMut, number: Option<u32>) {
     }
 }
 
-/// A copy with its own storage: what is kept must not keep the entry it came from in memory.
-pub(crate) fn own_text(text: &Text) -> Text {
-    Text::parse(text.as_str()).expect("a copy of a valid text is valid")
-}
-
-/// As [`own_text`].
-pub(crate) fn own_filter(filter: &TopicFilter) -> TopicFilter {
-    TopicFilter::new(own_text(filter.text())).expect("a copy of a valid filter is valid")
-}
-
 /// Text of the program's own making.
 pub(crate) fn text_of(text: &'static str) -> Text {
     Text::from_static(text)

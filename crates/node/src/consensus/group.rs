@@ -991,6 +991,7 @@ impl Group {
         // A program that does not speak a new level is to find it here, before it finds records of that level in the checkpoints of partitions.
         let wanted = self.raw.store().take_snapshot_wanted()
             || self.log_bytes >= limits::CHECKPOINT_LOG_BYTES
+            || self.machine.changed_records() >= limits::CHECKPOINT_RECORDS
             || level_of(&self.machine) > self.level_written;
         self.checkpoint_underway.is_none() && !self.installing && behind && wanted
     }

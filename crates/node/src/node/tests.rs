@@ -20,6 +20,7 @@ use crate::edge::{ClientEvent, ClientRequest, ConnectRequest, PublishOutcome};
 use crate::lease_requests::LeaseRequests;
 
 mod catch_up;
+mod checkpoints;
 mod definitions;
 mod disk;
 mod duty;

@@ -2,15 +2,14 @@
 //!
 //! Owns: which record holds what. Does not: store. Invariants: as for a partition. See: `record`.
 
-use std::collections::BTreeSet;
-
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_codec::{Text, TopicFilter};
 
-use crate::command::{AdvertisedListener, RouteTarget};
+use crate::command::AdvertisedListener;
 use crate::config::SessionLimits;
 use crate::control::LEVEL;
 use crate::control::removal::{Members, Wish};
+use crate::control::targets::Targets;
 use crate::control::{ClusterConfig, Control, Node, NodeStatus, own_record};
 use crate::encode::{
     duty, listeners, node_record, put_duty, put_listeners, put_node_record, put_route_target, route_target,
@@ -19,7 +18,7 @@ use crate::group_state::put_meta_head;
 use crate::hash::records_hash;
 use crate::ids::{CONTROL, GroupId, LogIndex, NodeId, Timestamp};
 use crate::record::{Changes, Key, KeyReader, RECORD_VERSION, RestoreError, kind, rewritten};
-use crate::wire::{DecodeError, Reader, own_text, put_count, put_text};
+use crate::wire::{DecodeError, Reader, put_count, put_text};
 
 impl Control {
     /// Records that changed since the last call, or since the restore: key, and content or `None` for deletion.
@@ -65,6 +64,12 @@ impl Control {
             Some(keys) => rewritten(keys, self.records()),
             None => changes,
         }
+    }
+
+    /// About how many records [`Control::changes`] would give: those of the kinds that can be many.
+    #[must_use]
+    pub fn changed_records(&self) -> usize {
+        self.dirty_routes.len()
     }
 
     /// All records, in byte order of their keys: a whole snapshot.
@@ -192,7 +197,7 @@ impl Control {
 
 fn cluster_config(reader: &mut Reader<'_>) -> Result<(ClusterConfig, NodeId, u32), DecodeError> {
     let cluster_id = reader.array()?;
-    let name = own_text(&reader.text()?);
+    let name = reader.text()?.copied();
     let partitions = reader.u32()?;
     let replication = reader.u32()?;
     let last_node = NodeId(reader.u64()?);
@@ -250,16 +255,16 @@ fn voters_of(content: &Bytes) -> Result<Vec<NodeId>, DecodeError> {
     Ok(voters)
 }
 
-fn targets_content(targets: &BTreeSet<RouteTarget>) -> Vec<u8> {
+fn targets_content(targets: &Targets) -> Vec<u8> {
     let mut out = BytesMut::new();
     put_count(&mut out, targets.len());
     targets.iter().for_each(|target| put_route_target(&mut out, *target));
     out.into()
 }
 
-fn targets_of(content: &Bytes) -> Result<BTreeSet<RouteTarget>, DecodeError> {
+fn targets_of(content: &Bytes) -> Result<Targets, DecodeError> {
     let mut reader = Reader::new(content);
-    let mut targets = BTreeSet::new();
+    let mut targets = Targets::default();
     for _ in 0..reader.length()? {
         targets.insert(route_target(&mut reader)?);
     }
@@ -278,8 +283,8 @@ fn listeners_of(content: &Bytes) -> Result<Vec<AdvertisedListener>, DecodeError>
     let listeners = listeners(&mut reader)?;
     reader.done()?;
     let own = |listener: AdvertisedListener| AdvertisedListener {
-        name: own_text(&listener.name),
-        address: own_text(&listener.address),
+        name: listener.name.copied(),
+        address: listener.address.copied(),
     };
     Ok(listeners.into_iter().map(own).collect())
 }

@@ -18,7 +18,7 @@ use crate::encode::member::{nodes, put_nodes};
 use crate::group_state::Place;
 use crate::ids::{CONTROL, GroupId, LogIndex, NodeId, Timestamp};
 use crate::limits::{MEMBERS_PER_GROUP_MAX, NODE_NAME_BYTES_MAX};
-use crate::wire::{DecodeError, Reader, own_text, put_text};
+use crate::wire::{DecodeError, Reader, put_text};
 
 /// An operator wants a node gone.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -46,7 +46,7 @@ impl Wish {
     pub(super) fn of(content: &Bytes) -> Result<Wish, DecodeError> {
         let mut reader = Reader::new(content);
         let since = Timestamp(reader.u64()?);
-        let successor = Some(own_text(&reader.text()?)).filter(|name| !name.is_empty());
+        let successor = Some(reader.text()?.copied()).filter(|name| !name.is_empty());
         let quiet = reader.flag()?;
         reader.done()?;
         Ok(Wish { since, successor, quiet })
@@ -395,7 +395,7 @@ impl Control {
                 return;
             }
             Removal::Remove => None,
-            Removal::Replace { successor } => Some(own_text(successor)),
+            Removal::Replace { successor } => Some(successor.copied()),
         };
         let successor = successor.filter(|name| !self.is_live_name(name, id));
         let successor_name = successor.as_ref().map(Text::as_str);

@@ -70,6 +70,12 @@ impl Partition {
         }
     }
 
+    /// About how many records [`Partition::changes`] would give: those of the kinds that take only a few bytes of log each.
+    #[must_use]
+    pub fn changed_records(&self) -> usize {
+        self.dirty_routes.len() + self.dirty_subscriptions.len() + self.retained.changed()
+    }
+
     /// All records, in byte order of their keys: a whole snapshot.
     pub fn records(&self) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> {
         let meta = std::iter::once((meta_key(), self.meta()));

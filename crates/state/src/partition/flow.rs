@@ -17,7 +17,6 @@ use crate::inbound::Inbound;
 use crate::partition::Partition;
 use crate::retained::topic_name;
 use crate::session::{Session, dirty};
-use crate::wire::own_text;
 
 impl Partition {
     /// Gives a flow the session that its definition asks for. Repeating it changes nothing.
@@ -106,7 +105,7 @@ impl Partition {
         let Some(flow) = &mut session.flow else {
             return self.state.reply(place, Reply::refused("the session belongs to no flow"), effects);
         };
-        (flow.note, flow.note_is_unsaved) = (own_text(note), true);
+        (flow.note, flow.note_is_unsaved) = (note.copied(), true);
         marks.mark(session, dirty::FLOW);
         if resets {
             session.inbound = Inbound::default();

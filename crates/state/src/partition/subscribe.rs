@@ -14,7 +14,6 @@ use crate::ids::{CONTROL, Epoch, SessionId, ShareVersion, StreamSeq};
 use crate::partition::{NO_ROUTE, Partition};
 use crate::session::Subscription;
 use crate::subscription::Subscribers;
-use crate::wire::own_filter;
 
 impl Partition {
     pub(super) fn subscribe(
@@ -68,7 +67,7 @@ impl Partition {
         }
         let options = wanted.options;
         let subscription = Subscription { options, identifier: wanted.identifier };
-        let filter = own_filter(&wanted.filter);
+        let filter = wanted.filter.copied();
         // [MQTT-3.8.4-3]: an existing subscription is replaced.
         session.subscriptions.insert(filter.clone(), subscription);
         self.totals.subscriptions += u64::from(before.is_none());

@@ -16,7 +16,6 @@ use crate::ids::{Epoch, Owner, SessionId, ShareVersion};
 use crate::partition::Partition;
 use crate::session::{Presence, Session, dirty};
 use crate::will::OwedWill;
-use crate::wire::own_text;
 
 /// What a CONNECT finds.
 enum Found {
@@ -137,7 +136,7 @@ impl Partition {
     ) -> SessionId {
         self.last_session = SessionId(self.last_session.0 + 1);
         let id = self.last_session;
-        let mut session = Session::new(id, own_text(client_id), own_identity(principal));
+        let mut session = Session::new(id, client_id.copied(), own_identity(principal));
         session.durable = expiry != SessionExpiry::AtClose;
         session.expiry = expiry;
         session.presence = Presence::Offline { since: self.state.now };
@@ -185,5 +184,5 @@ impl Partition {
 
 /// An identity that does not keep its entry in memory.
 fn own_identity(identity: &Identity) -> Identity {
-    Identity { name: own_text(&identity.name), voucher: identity.voucher, issuer: own_text(&identity.issuer) }
+    Identity { name: identity.name.copied(), voucher: identity.voucher, issuer: identity.issuer.copied() }
 }
