@@ -272,6 +272,24 @@ impl Peer {
             notify.notify_one();
         }
     }
+
+    /// After each break of the raft link, looks whether the peer still listens. Runs until the peer is removed.
+    async fn knock_loop(self: Arc<Self>, receiver: Arc<dyn LinkReceiver>) {
+        let mut removed = self.removed.subscribe();
+        loop {
+            tokio::select! {
+                biased;
+                _ = removed.wait_for(|removed| *removed) => return,
+                () = self.broke.notified() => (),
+            }
+            // Taken once: a dial that fails moves on to older addresses, where a refusal says nothing.
+            let (name, address) = self.place();
+            if knock::refuses(&address, || self.connected.load(Ordering::Relaxed)).await {
+                receiver.refused(self.id).await;
+                tracing::info!(peer = %name, "peer refuses connections; its process seems to have ended");
+            }
+        }
+    }
 }
 
 /// All links of this node.
@@ -403,7 +421,7 @@ impl Links {
 
     fn spawn_tasks(self: &Arc<Self>, peer: &Arc<Peer>) {
         let mut tasks = self.tasks.lock();
-        tasks.spawn_on(knock::after_each_break(peer.clone(), self.receiver.clone()), &self.runtime);
+        tasks.spawn_on(peer.clone().knock_loop(self.receiver.clone()), &self.runtime);
         if peer.dialled_by_us {
             for kind in [LinkKind::Raft, LinkKind::Routing] {
                 let (links, peer) = (self.clone(), peer.clone());
