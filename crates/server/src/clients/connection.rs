@@ -258,7 +258,8 @@ impl ConnectionTask {
             }
             if self.client.is_closed() {
                 (self.login, self.seat) = (LoginSteps::default(), None);
-                return self.finish().await;
+                // In a box, or every connection would have room for this future.
+                return Box::pin(self.finish()).await;
             }
             if self.has_work() || self.moved >= CLIENT_TURN_BYTES {
                 // A socket that is always ready would keep this thread for itself: no task or timer would run.

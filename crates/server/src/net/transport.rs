@@ -10,7 +10,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
 use bytes::{Buf, BytesMut};
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, Interest, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio_rustls::server::TlsStream;
 
 use crate::limits::CLIENT_READ_BYTES;
@@ -53,7 +53,7 @@ impl Transport {
         output: &mut BytesMut,
     ) -> io::Result<Progress> {
         match self {
-            Transport::Plain(socket) => turn_plain(socket, read, input, output).await,
+            Transport::Plain(socket) => poll_fn(|cx| poll_plain(socket, cx, read, input, output)).await,
             Transport::Tls(tls) => poll_fn(|cx| tls.poll_turn(cx, read, input, output)).await,
             Transport::WebSocket(socket) => poll_fn(|cx| socket.poll_turn(cx, read, input, output)).await,
             // In a box, or every connection would have room for this future.
@@ -152,14 +152,7 @@ impl Tls {
     ) -> Poll<io::Result<Progress>> {
         let mut progress = Progress { written: self.poll_write(cx, output)?, ..Progress::default() };
         while !progress.ended && progress.read < read {
-            let left = read - progress.read;
-            let polled = SCRATCH.with_borrow_mut(|scratch| {
-                let mut part = ReadBuf::new(head(scratch, left));
-                let polled = Pin::new(&mut self.stream).poll_read(cx, &mut part);
-                input.extend_from_slice(part.filled());
-                polled.map_ok(|()| part.filled().len())
-            });
-            match polled {
+            match poll_read(&mut self.stream, cx, read - progress.read, input) {
                 Poll::Pending => break,
                 Poll::Ready(Ok(0)) => progress.ended = true,
                 Poll::Ready(Ok(count)) => progress.read += count,
@@ -206,42 +199,42 @@ fn head(scratch: &mut [u8], bytes: usize) -> &mut [u8] {
     scratch.split_at_mut(bytes).0
 }
 
-async fn turn_plain(
-    socket: &Socket,
+/// Appends at most so many bytes to `input`, and gives their number: 0 at the end. After a short read tokio waits for the socket, which
+/// saves the system call that would find it empty.
+fn poll_read(
+    stream: &mut (impl AsyncRead + Unpin),
+    cx: &mut Context<'_>,
+    bytes: usize,
+    input: &mut BytesMut,
+) -> Poll<io::Result<usize>> {
+    SCRATCH.with_borrow_mut(|scratch| {
+        let mut part = ReadBuf::new(head(scratch, bytes));
+        let polled = Pin::new(stream).poll_read(cx, &mut part);
+        input.extend_from_slice(part.filled());
+        polled.map_ok(|()| part.filled().len())
+    })
+}
+
+fn poll_plain(
+    socket: &mut Socket,
+    cx: &mut Context<'_>,
     read: usize,
     input: &mut BytesMut,
     output: &mut BytesMut,
-) -> io::Result<Progress> {
-    let interest = match (read > 0, !output.is_empty()) {
-        (true, true) => Interest::READABLE | Interest::WRITABLE,
-        (true, false) => Interest::READABLE,
-        (false, true) => Interest::WRITABLE,
-        (false, false) => return std::future::pending().await,
-    };
-    loop {
-        let ready = socket.ready(interest).await?;
-        let mut progress = Progress::default();
-        if read > 0 && ready.is_readable() {
-            let taken = SCRATCH.with_borrow_mut(|scratch| {
-                let scratch = head(scratch, read);
-                let count = socket.try_read(scratch)?;
-                input.extend_from_slice(scratch.get(..count).unwrap_or_default());
-                Ok(count)
-            });
-            match taken {
-                Ok(0) => progress.ended = true,
-                Ok(count) => progress.read = count,
-                Err(error) if would_block(&error) => (),
-                Err(error) => return Err(error),
-            }
-        }
-        if ready.is_writable() {
-            progress.written = write_plain(socket, output)?;
-        }
-        if progress != Progress::default() {
-            return Ok(progress);
-        }
+) -> Poll<io::Result<Progress>> {
+    let mut progress = Progress::default();
+    if read > 0
+        && let Poll::Ready(count) = poll_read(socket, cx, read, input)?
+    {
+        (progress.read, progress.ended) = (count, count == 0);
     }
+    if !output.is_empty()
+        && let Poll::Ready(count) = Pin::new(socket).poll_write(cx, output)?
+    {
+        output.advance(count);
+        progress.written = count;
+    }
+    if progress == Progress::default() { Poll::Pending } else { Poll::Ready(Ok(progress)) }
 }
 
 fn write_plain(socket: &Socket, output: &mut BytesMut) -> io::Result<usize> {
