@@ -487,9 +487,7 @@ impl Node {
             connection.is_flow && subscription.options.retain_handling == RetainHandling::Always
         };
         let seeds: Vec<SubscribeFilter> = subscriptions.iter().filter(awaits_retained).cloned().collect();
-        for subscription in &subscriptions {
-            self.add_local_route(conn, subscription);
-        }
+        self.resume_local_routes(conn, &subscriptions);
         self.rejoin_shares(conn, &subscriptions, version);
         self.client(
             conn,

@@ -10,12 +10,12 @@ use std::collections::BTreeMap;
 
 use quorate_codec::{QoS, TopicFilter};
 use quorate_state::command::{Command, RouteTarget, SubscribeFilter};
-use quorate_state::{CONTROL, ConnId, StreamId, StreamSeq};
+use quorate_state::{CONTROL, ConnId, NodeId, StreamId, StreamSeq};
 
 use super::Node;
 use super::barrier::Announcement;
 use super::clients::Op;
-use super::connection::LocalRoute;
+use super::connection::{Connection, LocalRoute};
 use crate::limits::{ROUTE_LINGER, ROUTES_ENDED_PER_TICK_MAX, ROUTES_LINGERING_MAX};
 
 impl Node {
@@ -23,31 +23,33 @@ impl Node {
     /// position of the announcement.
     pub(super) fn add_local_route(&mut self, conn: ConnId, subscription: &SubscribeFilter) -> Announcement {
         let stream = StreamId::Node(self.id, self.incarnation);
-        let SubscribeFilter { filter, options, .. } = subscription;
+        let filter = &subscription.filter;
         let Some(connection) = self.connections.all.get_mut(&conn) else { return (stream, StreamSeq(0)) };
         connection.reports_at_once |= filter.is_shared();
-        let durable = connection.held.as_ref().is_some_and(|held| held.durable);
-        let by_partition = durable && !filter.is_shared() && options.qos != QoS::AtMostOnce;
-        let target = if by_partition { RouteTarget::NodeQos0(self.id) } else { RouteTarget::Node(self.id) };
+        let target = target_of(self.id, connection, subscription);
         let old = connection.filters.insert(filter.clone(), target);
-        let route = (filter.clone(), target);
-        let seq = match self.connections.routes.get_mut(&route) {
-            Some(known) => {
-                known.count += u32::from(old != Some(target));
-                known.seq
-            }
-            None => {
-                let command = Command::RouteAdd { filter: filter.clone(), target };
-                let seq = self.push(CONTROL, &command, Op::Quiet);
-                self.connections.routes.insert(route, LocalRoute { count: 1, seq });
-                seq
-            }
-        };
+        let seq = self.count_local_route(filter.clone(), target);
         // After the new one, so that there is no moment without either.
-        if let Some(old) = old.filter(|old| *old != target) {
+        if let Some(old) = old {
             self.drop_local_route(filter.clone(), old);
         }
         (stream, seq)
+    }
+
+    /// The same for all subscriptions that a connection finds in its session. They come in order, so its table is built without a search
+    /// for each.
+    pub(super) fn resume_local_routes(&mut self, conn: ConnId, subscriptions: &[SubscribeFilter]) {
+        let Some(connection) = self.connections.all.get(&conn) else { return };
+        let route =
+            |resumed: &SubscribeFilter| (resumed.filter.clone(), target_of(self.id, connection, resumed));
+        let mut filters: BTreeMap<TopicFilter, RouteTarget> = subscriptions.iter().map(route).collect();
+        for (filter, target) in &filters {
+            self.count_local_route(filter.clone(), *target);
+        }
+        if let Some(connection) = self.connections.all.get_mut(&conn) {
+            connection.reports_at_once |= filters.keys().any(TopicFilter::is_shared);
+            connection.filters.append(&mut filters);
+        }
     }
 
     /// The connection has no such subscription any longer. Gives whether it had.
@@ -82,6 +84,17 @@ impl Node {
         }
     }
 
+    fn count_local_route(&mut self, filter: TopicFilter, target: RouteTarget) -> StreamSeq {
+        let route = (filter, target);
+        if let Some(known) = self.connections.routes.get_mut(&route) {
+            known.count += 1;
+            return known.seq;
+        }
+        let seq = self.push(CONTROL, &Command::RouteAdd { filter: route.0.clone(), target }, Op::Quiet);
+        self.connections.routes.insert(route, LocalRoute { count: 1, seq });
+        seq
+    }
+
     fn drop_local_route(&mut self, filter: TopicFilter, target: RouteTarget) {
         let route = (filter, target);
         let Some(known) = self.connections.routes.get_mut(&route) else { return };
@@ -92,4 +105,12 @@ impl Node {
             self.push(CONTROL, &Command::RouteRemove { filter, target }, Op::Quiet);
         }
     }
+}
+
+/// A durable session gets QoS 1 and 2 from its partition, so its node needs only QoS 0.
+fn target_of(node: NodeId, connection: &Connection, subscription: &SubscribeFilter) -> RouteTarget {
+    let durable = connection.held.as_ref().is_some_and(|held| held.durable);
+    let by_partition =
+        durable && !subscription.filter.is_shared() && subscription.options.qos != QoS::AtMostOnce;
+    if by_partition { RouteTarget::NodeQos0(node) } else { RouteTarget::Node(node) }
 }
