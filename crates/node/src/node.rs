@@ -690,8 +690,8 @@ impl Node {
             PeerMessage::ConnClosed { incarnation, conn } => {
                 self.previous_ended(Owner { node: from, incarnation, conn })
             }
-            PeerMessage::LeaseRequest { incarnation, number, applied } => {
-                self.lease_asked(from, incarnation, number, applied);
+            PeerMessage::LeaseRequest { incarnation, number, applied, confirms } => {
+                self.lease_asked(lease::Request { node: from, incarnation, number }, applied, confirms);
             }
             PeerMessage::LeaseGrant { incarnation, number } => self.lease_granted(incarnation, number),
             PeerMessage::ControlApplied(applied) => {
@@ -894,11 +894,11 @@ impl Node {
 
     /// Leaderships that began or ended in this pass.
     fn note_leadership(&mut self, now: Duration) {
-        let leads: BTreeSet<GroupId> =
-            self.groups.values().filter(|group| group.is_leading()).map(Group::id).collect();
-        if leads == self.leads {
+        let leads = self.groups.values().filter(|group| group.is_leading()).map(Group::id);
+        if leads.clone().eq(self.leads.iter().copied()) {
             return;
         }
+        let leads: BTreeSet<GroupId> = leads.collect();
         let before = std::mem::replace(&mut self.leads, leads);
         for group in before.difference(&self.leads.clone()) {
             self.outboxes.retain(|(from, _), _| from != group);

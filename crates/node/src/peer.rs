@@ -112,6 +112,8 @@ pub enum PeerMessage {
         number: RequestNumber,
         /// Control log applied up to here.
         applied: LogIndex,
+        /// The sender's term in control, if the request also confirms the leader of that term. Not before level 3.
+        confirms: Option<u64>,
     },
     /// From the control leader: granted.
     LeaseGrant {
@@ -365,11 +367,12 @@ impl PeerMessage {
                 out.put_u64_le(incarnation.0);
                 out.put_u64_le(conn.0);
             }
-            PeerMessage::LeaseRequest { incarnation, number, applied } => {
-                out.put_u8(9);
+            PeerMessage::LeaseRequest { incarnation, number, applied, confirms } => {
+                out.put_u8(if confirms.is_some() { 30 } else { 9 });
                 out.put_u64_le(incarnation.0);
                 out.put_u64_le(number.0);
                 out.put_u64_le(applied.0);
+                confirms.iter().for_each(|term| out.put_u64_le(*term));
             }
             PeerMessage::LeaseGrant { incarnation, number } => {
                 out.put_u8(10);
@@ -554,10 +557,11 @@ impl PeerMessage {
                 incarnation: Incarnation(reader.u64("incarnation")?),
                 conn: ConnId(reader.u64("connection")?),
             },
-            9 => PeerMessage::LeaseRequest {
+            kind @ (9 | 30) => PeerMessage::LeaseRequest {
                 incarnation: Incarnation(reader.u64("incarnation")?),
                 number: RequestNumber(reader.u64("number")?),
                 applied: LogIndex(reader.u64("applied")?),
+                confirms: (kind == 30).then(|| reader.u64("term")).transpose()?,
             },
             10 => PeerMessage::LeaseGrant {
                 incarnation: Incarnation(reader.u64("incarnation")?),

@@ -128,7 +128,12 @@ fn frames() -> Vec<PeerMessage> {
         PeerMessage::Resync { group, session: SessionId(9), from: DeliverySeq(8) },
         PeerMessage::CloseConn { incarnation, conn, reason: 0x8e },
         PeerMessage::ConnClosed { incarnation, conn },
-        PeerMessage::LeaseRequest { incarnation, number: RequestNumber(1234), applied: LogIndex(44) },
+        PeerMessage::LeaseRequest {
+            incarnation,
+            number: RequestNumber(1234),
+            applied: LogIndex(44),
+            confirms: None,
+        },
         PeerMessage::LeaseGrant { incarnation, number: RequestNumber(1234) },
         PeerMessage::ControlApplied(LogIndex(44)),
         PeerMessage::Barrier(LogIndex(43)),
@@ -189,6 +194,12 @@ fn frames_of_level_3() -> Vec<PeerMessage> {
             },
         },
         PeerMessage::RetainedFound { query: 7, found: RetainedFound { done: 2, ..RetainedFound::default() } },
+        PeerMessage::LeaseRequest {
+            incarnation: Incarnation(2),
+            number: RequestNumber(1234),
+            applied: LogIndex(44),
+            confirms: Some(7),
+        },
     ]
 }
 
@@ -252,7 +263,7 @@ fn every_kind_of_frame_is_in_the_golden_file() {
     let kinds: std::collections::BTreeSet<String> =
         all.map(|frame| encoded(&frame)[2..4].to_owned()).collect();
     let expected: Vec<String> =
-        (1..=26).chain([28]).chain(32..=33).map(|kind| format!("{kind:02x}")).collect();
+        (1..=26).chain([28, 30]).chain(32..=33).map(|kind| format!("{kind:02x}")).collect();
     assert_eq!(kinds.into_iter().collect::<Vec<_>>(), expected);
 }
 

@@ -115,6 +115,9 @@ pub const SITES_LEVEL: u32 = 3;
 /// From this level on, a node whose address refuses connections is declared lost before its lease has ended.
 pub const REFUSED_LEVEL: u32 = 3;
 
+/// From this level on, a request for a lease names its sender's term, and so confirms control's leader.
+pub const CONFIRMING_REQUESTS_LEVEL: u32 = 3;
+
 /// What is fixed when a cluster is bootstrapped.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClusterConfig {

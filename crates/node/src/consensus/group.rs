@@ -720,6 +720,14 @@ impl Group {
         Some(self.read_round)
     }
 
+    /// Whether a member's word that it is in this term proves as much as a round that began when the word left: the two are a quorum, so
+    /// no later leader had been elected then, and all that was committed is applied here.
+    pub fn is_confirmed_by(&self, member: NodeId, term: u64) -> bool {
+        self.leading.as_ref().is_some_and(|leading| leading.term == term)
+            && self.applied() == self.committed()
+            && self.raw.raft.prs().has_quorum(&[self.me.0, member.0].into_iter().collect())
+    }
+
     /// Readies up to this ticket are on disk.
     pub fn persisted(&mut self, ticket: u64, turn: &mut Turn) {
         let mut number = None;

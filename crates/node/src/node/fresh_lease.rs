@@ -9,6 +9,7 @@
 use core::time::Duration;
 
 use quorate_state::command::Command;
+use quorate_state::control::CONFIRMING_REQUESTS_LEVEL;
 use quorate_state::{CONTROL, GroupId, Incarnation, LogIndex, PublishTarget, WillId};
 
 use super::Node;
@@ -67,8 +68,15 @@ impl Node {
         let number = self.lease.request(to, now);
         self.actions.push_back(Action::LeaseRequested(number));
         let applied = self.groups.get(&CONTROL).map_or(LogIndex(0), Group::applied);
-        let incarnation = self.incarnation;
-        self.send(to.leader, PeerMessage::LeaseRequest { incarnation, number, applied });
+        let (incarnation, confirms) = (self.incarnation, self.term_to_confirm());
+        self.send(to.leader, PeerMessage::LeaseRequest { incarnation, number, applied, confirms });
+    }
+
+    /// With an arbiter, a follower must also vouch that its leader has not stood still, which only `heed_leader` can tell.
+    fn term_to_confirm(&self) -> Option<u64> {
+        let has_arbiter = self.config.site.as_ref().is_some_and(|site| site.has_arbiter);
+        let confirms = !has_arbiter && self.control()?.level() >= CONFIRMING_REQUESTS_LEVEL;
+        self.groups.get(&CONTROL).filter(|_| confirms).map(Group::term)
     }
 
     /// The leader of control says that this incarnation was alive after the request had left.

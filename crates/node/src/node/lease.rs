@@ -2,7 +2,7 @@
 //!
 //! Owns: [`LeaseTable`], what the control leader knows of the nodes' leases and positions; [`Lease`], a node's own.
 //! Does not: send, declare a node dead; it says when that is due.
-//! Invariants: a lease is granted only after a leadership proof that began after the request, so that a lease from a
+//! Invariants: a lease is granted only after a leadership proof that began no earlier than the request, so that a lease from a
 //! former leader ends before a new one may count it as ended; the barrier never passes a node that may hold a lease.
 //! Limits: one entry per node; LEASE_REQUESTS_MAX. Spec: contract D10, D11. See: docs/decisions/0008-takeover-waits-for-a-lease.md,
 //! docs/decisions/0046-acknowledgements-need-a-fresh-lease.md.
@@ -203,17 +203,18 @@ impl LeaseTable {
             return Vec::new();
         }
         self.round = None;
-        let barrier = self.barrier;
-        let applied = &self.applied;
         let mut granted = std::mem::take(&mut self.in_round);
-        granted.retain(|request| {
-            lives(request.node, request.incarnation)
-                && applied.get(&request.node).is_some_and(|applied| *applied >= barrier)
-        });
-        for request in &granted {
-            self.granted_at.insert(request.node, now);
-        }
+        granted.retain(|request| lives(request.node, request.incarnation) && self.grant(request.node, now));
         granted
+    }
+
+    /// Leadership is proven for the request of a live node. Whether it gets its lease: it must have applied the barrier.
+    pub fn grant(&mut self, node: NodeId, now: Duration) -> bool {
+        let is_granted = self.applied.get(&node).is_some_and(|applied| *applied >= self.barrier);
+        if is_granted {
+            self.granted_at.insert(node, now);
+        }
+        is_granted
     }
 
     /// Time passes; call at every tick. After a pause of this node itself, nobody's lease counts as ended.

@@ -21,7 +21,6 @@ use super::lease::{LeaseTable, Request};
 use crate::action::{Action, Note, PeerAddress};
 use crate::consensus::group::Group;
 use crate::consensus::membership::{self, Situation};
-use crate::lease_requests::RequestNumber;
 use crate::limits::TOLD_NODES_MAX;
 use crate::peer::PeerMessage;
 use crate::site::Word;
@@ -279,16 +278,31 @@ impl Node {
     }
 
     /// As control leader: a node asks for its lease.
-    pub(super) fn lease_asked(
-        &mut self,
-        node: NodeId,
-        incarnation: Incarnation,
-        number: RequestNumber,
-        applied: LogIndex,
-    ) {
-        if let Some(table) = &mut self.lease_table {
-            table.asked(Request { node, incarnation, number }, applied);
+    pub(super) fn lease_asked(&mut self, request: Request, applied: LogIndex, confirms: Option<u64>) {
+        let Request { node, incarnation, .. } = request;
+        let control = self.groups.get(&CONTROL).zip(confirms);
+        let needs_no_round = control.is_some_and(|(group, term)| group.is_confirmed_by(node, term))
+            && self.may_be_leased(node, incarnation);
+        let Some(table) = &mut self.lease_table else { return };
+        table.applied_to(node, applied);
+        if needs_no_round && table.grant(node, self.now) {
+            self.send_grant(request);
+        } else {
+            table.asked(request, applied);
         }
+    }
+
+    /// A node that is being declared lost may ask again before that is applied: it must not have a lease when it is.
+    fn may_be_leased(&self, node: NodeId, incarnation: Incarnation) -> bool {
+        self.alive(node, incarnation) && !self.losses.is_declared(node, incarnation)
+    }
+
+    fn send_grant(&mut self, Request { node, incarnation, number }: Request) {
+        let grant = match self.may_serve(incarnation, self.now) {
+            true => PeerMessage::LeaseGrant { incarnation, number },
+            false => PeerMessage::Site(Word::Member { incarnation, number: number.0 }),
+        };
+        self.send(node, grant);
     }
 
     /// As leader: starts the proofs of leadership that leases and retained reads wait for.
@@ -317,18 +331,9 @@ impl Node {
         }
         self.grant_site_leases(round, now);
         let Some(mut table) = self.lease_table.take() else { return };
-        // Who is being declared lost may ask again before that is applied: it must not have a lease when it is.
-        let granted = table.round_done(round, now, |node, incarnation| {
-            self.alive(node, incarnation) && !self.losses.is_declared(node, incarnation)
-        });
+        let granted = table.round_done(round, now, |node, incarnation| self.may_be_leased(node, incarnation));
         self.lease_table = Some(table);
-        for Request { node, incarnation, number } in granted {
-            let grant = match self.may_serve(incarnation, now) {
-                true => PeerMessage::LeaseGrant { incarnation, number },
-                false => PeerMessage::Site(Word::Member { incarnation, number: number.0 }),
-            };
-            self.send(node, grant);
-        }
+        granted.into_iter().for_each(|request| self.send_grant(request));
         self.move_barrier();
     }
 

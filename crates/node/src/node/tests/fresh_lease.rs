@@ -89,3 +89,56 @@ fn followers_confirm_their_leader_while_their_disks_are_busy() {
         assert!(granted(&world, id) >= needed);
     }
 }
+
+/// A ready cluster, control's leader, and the others.
+fn led(nodes: u64) -> (World, NodeId, Vec<NodeId>) {
+    let mut world = World::new(nodes);
+    world.until("ready", World::ready);
+    let leader = world.members[&NodeId(1)].node.leader_of(CONTROL).unwrap();
+    (world, leader, (1..=nodes).map(NodeId).filter(|id| *id != leader).collect())
+}
+
+/// Whether the leader answers a request with a grant before it has heard anything else.
+fn grants_at_once(world: &mut World, leader: NodeId, from: NodeId, confirms: Option<u64>) -> bool {
+    world.drain();
+    let applied = world.members[&from].node.groups[&CONTROL].applied();
+    let (incarnation, number) = (Incarnation(1), RequestNumber(0));
+    let request = PeerMessage::LeaseRequest { incarnation, number, applied, confirms };
+    world.event(leader, Event::Peer(from, request));
+    world.network.iter().any(|(_, _, message)| matches!(message, PeerMessage::LeaseGrant { .. }))
+}
+
+#[test]
+fn follower_of_three_gets_its_lease_for_a_request_and_a_grant() {
+    let (mut world, _, followers) = led(3);
+    for id in followers {
+        let needed = world.members[&id].requests.needed();
+        world.frames.clear();
+        world.event(id, Event::LeaseWanted(needed));
+        world.drain();
+        assert_eq!((granted(&world, id.0), world.frames.values().sum::<usize>()), (needed, 2));
+    }
+}
+
+#[test]
+fn request_confirms_only_the_leader_of_its_term() {
+    let (mut world, leader, followers) = led(3);
+    let term = world.members[&leader].node.groups[&CONTROL].term();
+    let granted = [None, Some(term - 1), Some(term), Some(term + 1)]
+        .map(|confirms| grants_at_once(&mut world, leader, followers[0], confirms));
+    assert_eq!(granted, [false, false, true, false]);
+}
+
+#[test]
+fn request_confirms_nothing_unless_its_sender_completes_a_quorum() {
+    for nodes in [3, 4, 5] {
+        let (mut world, leader, followers) = led(nodes);
+        let control = &world.members[&leader].node.groups[&CONTROL];
+        let (term, voters) = (control.term(), control.members().voters.clone());
+        assert!(!world.members[&leader].node.groups[&CONTROL].is_confirmed_by(leader, term));
+        for id in followers {
+            let is_quorum = voters.len() == 3 && voters.contains(&id.0);
+            assert_eq!(grants_at_once(&mut world, leader, id, Some(term)), is_quorum, "{id} of {voters:?}");
+        }
+    }
+}
