@@ -6,12 +6,12 @@ use super::*;
 fn many_small_records_are_checkpointed_long_before_the_log_is_large() {
     let mut world = World::new(1);
     world.until("ready", World::ready);
-    world.connect(1, 1, "gateway", DURABLE);
-    world.connect(1, 2, "panel", SessionExpiry::AtClose);
-    // The partition has a route and a subscription for each filter of the durable session; control has a route for all.
-    let half = limits::CHECKPOINT_RECORDS / 2;
-    for conn in [1, 2] {
-        let filters = (0..half).map(|number| subscription(&format!("{conn}/{number}"))).collect();
+    // The partition has a route and a subscription for each filter; control has a route.
+    const FILTERS: usize = 512;
+    let clients = (0..).map(|number| format!("gateway-{number}")).filter(|id| home(id) == home("gateway"));
+    for (client, conn) in clients.take(limits::CHECKPOINT_RECORDS / FILTERS).zip(1..) {
+        world.connect(1, conn, &client, DURABLE);
+        let filters = (0..FILTERS).map(|number| subscription(&format!("{conn}/{number}"))).collect();
         world.request(1, conn, ClientRequest::Subscribe { packet_id: PacketId::MIN, filters });
     }
     let records =
