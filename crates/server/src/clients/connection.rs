@@ -85,74 +85,10 @@ pub async fn serve(
     _place: Option<Place>,
     figures: Arc<ListenerFigures>,
 ) {
-    let config = shared.for_its_level(config);
-    let (owner, mailbox) = shared.open();
-    let (accepted_at, address) = (arrival.accepted_at, arrival.origin.address);
-    let client =
-        Client::new(owner, config, accepted_at).from_address(address.map(|address| address.ip())).acting_for(
-            arrival
-                .principal
-                .map_or(Principal::Node, |source| principal(source, arrival.origin.certificate.as_ref())),
-        );
-    let client = client.in_history(shared.history());
-    // The HTTP listener lets no caller set `quorate-once`.
-    let client = if matches!(transport, Transport::Pipe(_)) { client.taking_once() } else { client };
-    shared.metrics.connections_accepted.add(1);
-    figures.connections.up();
-    let mut task = ConnectionTask {
-        shared: shared.clone(),
-        mailbox,
-        client,
-        transport,
-        arrival: Some(arrival),
-        input: BytesMut::new(),
-        waiting: VecDeque::new(),
-        out: ClientOutput::default(),
-        moved: 0,
-        departs: None,
-        figures: figures.clone(),
-        accepted: false,
-        address,
-        broke: None,
-        told_held: false,
-        publishes: PublishTimes::default(),
-        watched: Watched::default(),
-        trace: shared.telemetry.as_ref().map(|to| ConnectionTrace::new(to.clone(), owner, accepted_at)),
-        read_at: accepted_at,
-        reserved: Reserved::default(),
-        login: LoginSteps::default(),
-        seat: None,
-        denied: None,
-    };
+    let mut task = ConnectionTask::open(shared, config, transport, arrival, figures);
     let ended = task.run().await;
-    if let Some(trace) = task.trace.take() {
-        trace.finish(task.client.close_cause(), shared.clock.now());
-    }
-    shared.router.mailboxes.close(owner.conn);
-    figures.connections.down();
-    if let Some(client_id) = task.client.client_id().filter(|_| task.client.works_flow()) {
-        shared.diagnostics.flows.left(client_id, owner.conn, shared.clock.now());
-        if !task.accepted {
-            // A standby asks for the session every second, which is no news.
-            return shared.metrics.connections_closed.add(1);
-        }
-    }
-    let stopping = shared.drain.departure.borrow().is_stop();
-    task.denied = task.denied.take().filter(|_| follows_denial(task.client.close_cause(), task.accepted));
-    let cause = match task.denied {
-        Some(_) if task.accepted => shared.metrics.connection_denied(),
-        Some(_) | None => shared.metrics.connection_ended(task.client.close_cause(), task.accepted, stopping),
-    };
-    task.tell_end(cause);
-    if let Err(error) = ended {
-        tracing::debug!(conn_id = owner.conn.0, %error, "connection failed");
-    } else if ended_here(task.client.close_cause()) {
-        let ConnectionTask { transport, .. } = task;
-        if let Some(socket) = transport.socket() {
-            // In a box of its own: most connections never need it.
-            Box::pin(shared.lingering.wait(socket)).await;
-        }
-    }
+    // In a box, or every connection would have room for this future.
+    Box::pin(task.close(ended)).await;
 }
 
 /// Whether a denial can be what ended a connection in this way.
@@ -231,10 +167,91 @@ struct ConnectionTask {
 }
 
 impl ConnectionTask {
+    fn open(
+        shared: Arc<ClientContext>,
+        config: Arc<ClientConfig>,
+        transport: Transport,
+        arrival: Box<Arrival>,
+        figures: Arc<ListenerFigures>,
+    ) -> ConnectionTask {
+        let config = shared.for_its_level(config);
+        let (owner, mailbox) = shared.open();
+        let (accepted_at, address) = (arrival.accepted_at, arrival.origin.address);
+        let client =
+            Client::new(owner, config, accepted_at)
+                .from_address(address.map(|address| address.ip()))
+                .acting_for(arrival.principal.map_or(Principal::Node, |source| {
+                    principal(source, arrival.origin.certificate.as_ref())
+                }));
+        let client = client.in_history(shared.history());
+        // The HTTP listener lets no caller set `quorate-once`.
+        let client = if matches!(transport, Transport::Pipe(_)) { client.taking_once() } else { client };
+        shared.metrics.connections_accepted.add(1);
+        figures.connections.up();
+        ConnectionTask {
+            mailbox,
+            client,
+            transport,
+            arrival: Some(arrival),
+            input: BytesMut::new(),
+            waiting: VecDeque::new(),
+            out: ClientOutput::default(),
+            moved: 0,
+            departs: None,
+            figures,
+            accepted: false,
+            address,
+            broke: None,
+            told_held: false,
+            publishes: PublishTimes::default(),
+            watched: Watched::default(),
+            trace: shared.telemetry.as_ref().map(|to| ConnectionTrace::new(to.clone(), owner, accepted_at)),
+            read_at: accepted_at,
+            reserved: Reserved::default(),
+            login: LoginSteps::default(),
+            seat: None,
+            denied: None,
+            shared,
+        }
+    }
+
+    /// Counts and tells the end, and gives the client the time to read a last word.
+    async fn close(&mut self, ended: io::Result<()>) {
+        let (shared, owner) = (&self.shared, self.client.owner());
+        if let Some(trace) = self.trace.take() {
+            trace.finish(self.client.close_cause(), shared.clock.now());
+        }
+        shared.router.mailboxes.close(owner.conn);
+        self.figures.connections.down();
+        if let Some(client_id) = self.client.client_id().filter(|_| self.client.works_flow()) {
+            shared.diagnostics.flows.left(client_id, owner.conn, shared.clock.now());
+            if !self.accepted {
+                // A standby asks for the session every second, which is no news.
+                return shared.metrics.connections_closed.add(1);
+            }
+        }
+        let stopping = shared.drain.departure.borrow().is_stop();
+        self.denied = self.denied.take().filter(|_| follows_denial(self.client.close_cause(), self.accepted));
+        let cause = match self.denied {
+            Some(_) if self.accepted => shared.metrics.connection_denied(),
+            Some(_) | None => {
+                shared.metrics.connection_ended(self.client.close_cause(), self.accepted, stopping)
+            }
+        };
+        self.tell_end(cause);
+        if let Err(error) = ended {
+            tracing::debug!(conn_id = owner.conn.0, %error, "connection failed");
+        } else if let Some(socket) = self.transport.socket().filter(|_| ended_here(self.client.close_cause()))
+        {
+            shared.lingering.wait(socket).await;
+        }
+    }
+
     async fn run(&mut self) -> io::Result<()> {
         let mut departure = self.shared.drain.departure.subscribe();
         self.heed(*departure.borrow_and_update());
-        let mut sleep = std::pin::pin!(tokio::time::sleep(FAR));
+        // In a box, which keeps the task in a smaller class of the allocator.
+        let mut sleep = Box::pin(tokio::time::sleep(FAR));
         // A list may have come between the handshake and the opening of the mailbox.
         self.check_certificate();
         self.arm(sleep.as_mut());
@@ -722,4 +739,23 @@ impl ConnectionTask {
 /// Whether direct deliveries are taken out of the mailbox now.
 fn takes_direct(client: &mut Client) -> bool {
     client.output().len() < CLIENT_OUTPUT_BYTES_MAX && client.wants_direct()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// With tokio's header, the task then fits in the allocator's class of 2,560 bytes. The next one has 3,072.
+    #[test]
+    fn task_of_a_connection_stays_small() {
+        fn size<A, B, C, D, E, F, Task>(_: impl Fn(A, B, C, D, E, F) -> Task) -> usize {
+            size_of::<Task>()
+        }
+        assert!(
+            size(serve) <= 2448,
+            "{} bytes, {} of them its state",
+            size(serve),
+            size_of::<ConnectionTask>()
+        );
+    }
 }

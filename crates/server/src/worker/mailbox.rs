@@ -165,8 +165,8 @@ impl Mailbox {
     }
 
     /// Waits until something was put in after the last wait.
-    pub async fn arrived(&self) {
-        self.arrived.notified().await;
+    pub fn arrived(&self) -> impl Future<Output = ()> {
+        self.arrived.notified()
     }
 }
 
