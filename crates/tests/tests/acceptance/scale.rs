@@ -1,4 +1,5 @@
 //! Ten times the usual size: everything still works, and the figures show what it costs. See: docs/benchmarks.md, "Scale".
+#![allow(clippy::print_stdout)]
 
 use std::time::Instant;
 
