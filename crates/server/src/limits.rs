@@ -584,6 +584,9 @@ pub const SITE_CONNECTIONS_MAX: usize = 128;
 /// Log is kept for a standby only while the disk has so many free bytes besides `storage.disk_soft_bytes`: clients come first.
 pub const SITE_KEEP_FREE_BYTES: u64 = 512 * 1024 * 1024;
 
+/// How long a fenced site waits to hear where its rest begins. The other site is active a moment before its partitions have told their cuts.
+pub const REST_CUTS_WAIT: Duration = Duration::from_secs(3);
+
 /// How long a partition may take to answer with entries of a rest before it is asked again.
 pub const REST_ASK_AGAIN: Duration = Duration::from_millis(500);
 

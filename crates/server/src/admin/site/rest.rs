@@ -5,6 +5,7 @@
 //! See: docs/operations/sites.md.
 
 use std::io;
+use std::time::Duration;
 
 use axum::Extension;
 use axum::body::Body;
@@ -17,9 +18,10 @@ use quorate_codec::PublishProperties;
 use quorate_flow::message::Message;
 use quorate_flow::position::{History, Position};
 use quorate_flow::rest::RestLine;
-use quorate_state::site::{RestMessage, RestReader};
+use quorate_state::site::{RestMessage, RestReader, Role};
 use quorate_state::{GroupId, LogIndex, Timestamp};
 use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep};
 
 use super::copies::{Plan, Survey};
 use super::{refused, status};
@@ -27,7 +29,7 @@ use crate::admin::error::ApiError;
 use crate::admin::http::ConnectionDeadline;
 use crate::admin::state::AdminState;
 use crate::inbox::question::look;
-use crate::limits::BACKUP_PIECE_MAX;
+use crate::limits::{ADMIN_LEADER_PAUSE, BACKUP_PIECE_MAX, REST_CUTS_WAIT};
 use crate::process::clock::unix_ms;
 
 /// Pieces of the answer made ahead of whoever takes them.
@@ -50,12 +52,10 @@ pub async fn rest(
     State(admin): State<AdminState>,
     Extension(deadline): Extension<ConnectionDeadline>,
 ) -> Result<Response, ApiError> {
-    let history = History(status(&admin, false).await?.history.0);
-    let groups = (1..=admin.backups.settings.partitions()).map(GroupId);
-    let cuts =
-        look(&admin.inbox, |node, _| groups.map(|group| Ok((group, node.rest_begin(group)?))).collect());
-    let cuts: Result<Vec<(GroupId, LogIndex)>, String> = cuts.await?;
-    let (cuts, mut survey) = (cuts.map_err(refused)?, Survey::default());
+    let site = status(&admin, false).await?;
+    let is_fenced = site.standing.is_some_and(|standing| standing.role == Role::Fenced);
+    let cuts = cuts(&admin, if is_fenced { REST_CUTS_WAIT } else { Duration::ZERO }).await?;
+    let (history, mut survey) = (History(site.history.0), Survey::default());
     for mut walk in cuts.iter().map(Walk::from) {
         while let Some((messages, _)) = walk.next(&admin).await? {
             deadline.extend(BACKUP_PIECE_MAX);
@@ -80,6 +80,21 @@ pub async fn rest(
         Some((Ok::<_, io::Error>(pieces.recv().await?), pieces))
     });
     Ok(([(header::CONTENT_TYPE, "application/jsonl")], Body::from_stream(stream)).into_response())
+}
+
+/// Where the rest of each partition begins, as soon as that is known of all.
+async fn cuts(admin: &AdminState, patience: Duration) -> Result<Vec<(GroupId, LogIndex)>, ApiError> {
+    let until = Instant::now() + patience;
+    loop {
+        let groups = (1..=admin.backups.settings.partitions()).map(GroupId);
+        let cuts =
+            look(&admin.inbox, |node, _| groups.map(|group| Ok((group, node.rest_begin(group)?))).collect());
+        let cuts: Result<Vec<(GroupId, LogIndex)>, String> = cuts.await?;
+        if cuts.is_ok() || Instant::now() >= until {
+            return cuts.map_err(refused);
+        }
+        sleep(ADMIN_LEADER_PAUSE).await;
+    }
 }
 
 impl From<&(GroupId, LogIndex)> for Walk {

@@ -10,7 +10,7 @@ use quorate_tests::{flows, wait_for};
 use serde_json::Value;
 
 use super::traffic::{Numbers, Record, Traffic, assert_same, firsts, numbers};
-use super::{FULL, SMALL};
+use super::{FULL, SINGLE, SMALL};
 
 #[test]
 #[ignore = "minutes long; see CONTRIBUTING.md"]
@@ -21,6 +21,18 @@ fn site_lost() {
 #[test]
 fn rest_of_a_lost_site_has_exactly_the_missing_messages() {
     lose_in_turn("one_site_lost", SMALL, 1, 100);
+}
+
+#[test]
+fn rest_is_given_although_the_active_site_is_heard_only_after_the_request() {
+    let sites = Sites::start("early_rest", SINGLE).unwrap();
+    sites.cut_link();
+    sites.wait(1, "to miss the other one", |state| state.other.is_none() && state.has_quorum).unwrap();
+    sites.run(1, "site promote --yes").unwrap();
+    sites.wait(0, "to be fenced", |state| state.role == SiteRole::Fenced && state.has_quorum).unwrap();
+    sites.heal();
+    let (status, said) = sites.site(0).request(0, "POST", "/v1/site/rest", "{}").unwrap();
+    assert_eq!(status, 200, "{said}");
 }
 
 /// What became of the messages of a lost site.
