@@ -38,10 +38,20 @@ impl ExitCode {
     }
 }
 
+/// Removing a folder takes time, and any thread may notice it first. They all say so in these words.
+pub const WAS_REMOVED: &str = "was removed or moved while the node ran";
+
 /// Ends the process at once, without flushing or answering anything.
 pub fn stop_now(code: ExitCode, reason: &str) -> ! {
-    tracing::error!(exit_code = code.number(), reason, "the node is stopping immediately");
+    let hint = hint_for(code, reason);
+    tracing::error!(exit_code = code.number(), reason, hint, "the node is stopping immediately");
     std::process::exit(code.number());
+}
+
+/// Goes by the text: the index store hides its causes, and a look at a failing disk could hang.
+fn hint_for(code: ExitCode, reason: &str) -> Option<String> {
+    (code == ExitCode::Disk && reason.contains("No such file or directory"))
+        .then(|| format!("check whether the data folder, or a part of it, {WAS_REMOVED}"))
 }
 
 /// Ends the process of a node that its cluster has removed. It holds nothing any more that somebody could miss.
@@ -68,4 +78,19 @@ pub fn chain(error: &dyn std::error::Error) -> String {
         cause = error.source();
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+
+    use super::*;
+
+    #[test]
+    fn missing_file_points_to_the_folder_and_a_failed_write_does_not() {
+        let hint = |errno| hint_for(ExitCode::Disk, &chain(&io::Error::from_raw_os_error(errno)));
+        let (enoent, eio) = (2, 5);
+        assert!(hint(enoent).unwrap().ends_with(WAS_REMOVED));
+        assert_eq!(hint(eio), None);
+    }
 }

@@ -15,7 +15,7 @@ use quorate_storage::identity::DirectoryLock;
 
 use crate::disk::data_dir::{BODIES, CHECKPOINTS, LOG};
 use crate::limits::LOOK_EVERY;
-use crate::process::exit::{ExitCode, stop_now};
+use crate::process::exit::{ExitCode, WAS_REMOVED, stop_now};
 
 /// The data folder of a running node.
 #[derive(Clone)]
@@ -32,12 +32,12 @@ impl FolderWatch {
     /// What is missing, in words; `None` while all is in place.
     fn loss(&self) -> Option<String> {
         if !self.lock.is_in_place().unwrap_or(true) {
-            return Some("was removed or moved".to_owned());
+            return Some("the data folder".to_owned());
         }
         let is_gone = |error: io::Error| error.kind() == io::ErrorKind::NotFound;
         let lost =
             [LOG, BODIES, CHECKPOINTS].into_iter().find(|part| self.disk.list(part).is_err_and(is_gone))?;
-        Some(format!("has lost its folder {lost}"))
+        Some(format!("the folder {lost} in the data folder"))
     }
 }
 
@@ -49,9 +49,9 @@ pub async fn run(watch: FolderWatch) {
         if let Ok(Some(loss)) = tokio::task::spawn_blocking(move || look.loss()).await {
             let path = watch.path.display();
             let reason = format!(
-                "the data folder {path} {loss} while the node ran, so further writes would be lost. If it \
+                "{loss} {path} {WAS_REMOVED}, so further writes would be lost. If it \
                  was moved, move it back before the next start. If it is gone, start the node with an empty \
-                 one: it rejoins and gets its data from the others"
+                 data folder: it rejoins and gets its data from the others"
             );
             stop_now(ExitCode::Disk, &reason);
         }
@@ -86,13 +86,13 @@ mod tests {
         let first = watch(&data);
         assert_eq!(first.loss(), None);
         fs::rename(&data, &aside).unwrap();
-        assert!(first.loss().unwrap().contains("moved"));
+        assert_eq!(first.loss().unwrap(), "the data folder");
         let second = watch(&data);
         assert_eq!(second.loss(), None);
-        assert!(first.loss().unwrap().contains("moved"), "another folder is in its place");
+        assert_eq!(first.loss().unwrap(), "the data folder", "another folder is in its place");
         fs::remove_dir_all(data.join(LOG)).unwrap();
-        assert_eq!(second.loss().unwrap(), "has lost its folder log");
+        assert_eq!(second.loss().unwrap(), "the folder log in the data folder");
         fs::remove_dir_all(&data).unwrap();
-        assert!(second.loss().unwrap().contains("removed"));
+        assert_eq!(second.loss().unwrap(), "the data folder");
     }
 }
