@@ -131,9 +131,7 @@ fn quota_of_connections_counts_open_ones_and_allows_a_takeover() {
     let limited = json!({ "rules": ["allow publish plant/%u/#"], "connections_max": 1 });
     serve.apply(&[("role", "sensor", limited)]).unwrap();
     first.publish_acked("plant/bob/state", b"on", false).unwrap();
-    // The node counts open connections in a sweep, for which `apply` does not wait.
-    wait_for("the open one to count", || Raw::is_turned_away(serve.port, &client("b")).then_some(()))
-        .unwrap();
+    assert!(Raw::is_turned_away(serve.port, &client("b")));
     assert_eq!(refusals(&serve), ["bob connect  true 1"]);
     let successor = Raw::connect(serve.port, &client("a")).unwrap().0;
     assert!(Raw::is_turned_away(serve.port, &client("b")));

@@ -634,6 +634,9 @@ impl ConnectionTask {
         }
         if !self.accepted {
             self.take_seat();
+        } else if self.seat.is_none() && !self.client.is_closed() {
+            // A connection that answers under a new quota counts for it, even before `recheck` has its turn.
+            self.seat = self.connections_max().and_then(|_| self.seat_among(u64::MAX));
         }
         if let Transport::Pipe(pipe) = &self.transport
             && let Some(reason) = refusal_of(&self.client, &self.out)
