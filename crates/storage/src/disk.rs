@@ -19,8 +19,8 @@ pub use memory::MemoryDisk;
 pub use os::OsDisk;
 pub use view::ViewDisk;
 
-/// Bytes written at once when zeros are written.
-const ZERO_CHUNK_BYTES: usize = 1 << 20;
+/// Bytes written at once when zeros are written. Linux caches a file in pieces of this size, and a small sync walks a whole piece.
+const ZERO_CHUNK_BYTES: usize = 64 << 10;
 
 /// A directory tree. Paths are relative to its root, parts separated by `/`; the root itself is the empty path.
 pub trait Disk: Send + Sync + 'static {
@@ -41,6 +41,11 @@ pub trait Disk: Send + Sync + 'static {
     /// Opens a file for reading and writing. Reads that follow come from the device where the system allows it, not
     /// from a cache that a failed sync has made a liar.
     fn open(&self, path: &str) -> io::Result<Arc<dyn DiskFile>>;
+
+    /// Opens a file whose content does not matter. It stays cached: a write that ends within an uncached page must first read it.
+    fn open_to_overwrite(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
+        self.open(path)
+    }
 
     /// Gives a file another name in the same directory, replacing what had that name.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;

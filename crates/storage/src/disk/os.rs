@@ -13,6 +13,9 @@ use rustix::fs::{Advice, FallocateFlags};
 
 use super::{Disk, DiskFile, DiskUsage, Lock, parent, write_zeros};
 
+/// A sync of the log waits behind all the zeros that the device has been given.
+const ZEROS_PER_SYNC_BYTES: u64 = 4 << 20;
+
 /// A directory of the operating system.
 #[derive(Clone, Debug)]
 pub struct OsDisk {
@@ -74,6 +77,10 @@ impl Disk for OsDisk {
         // Only clean pages are dropped. Advice may be refused; reads are then as good as the page cache.
         let _ = rustix::fs::fadvise(&file, 0, None, Advice::DontNeed);
         Ok(Arc::new(OsFile(file)))
+    }
+
+    fn open_to_overwrite(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
+        Ok(Arc::new(OsFile(OpenOptions::new().read(true).write(true).open(self.path(path))?)))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -146,7 +153,13 @@ pub fn usage_of(path: &Path) -> io::Result<DiskUsage> {
 }
 
 fn zero_fill(file: &OsFile, length: u64) -> io::Result<()> {
-    write_zeros(file, 0, length)?;
+    let mut filled = 0;
+    while length - filled > ZEROS_PER_SYNC_BYTES {
+        write_zeros(file, filled, filled + ZEROS_PER_SYNC_BYTES)?;
+        file.sync_data()?;
+        filled += ZEROS_PER_SYNC_BYTES;
+    }
+    write_zeros(file, filled, length)?;
     file.0.sync_all()
 }
 
