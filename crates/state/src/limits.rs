@@ -63,7 +63,7 @@ pub const LIVE_SPARSE_MAX: usize = 64;
 pub const SUBSCRIBERS_FEW_MAX: usize = 32;
 
 /// Levels of a topic that are matched without allocating. Deeper topics are matched too.
-pub const TOPIC_LEVELS_INLINE: usize = 32;
+pub const TOPIC_LEVELS_INLINE: usize = 16;
 
 const _: () =
     assert!(IDENTIFIER_SETS_MAX < u16::MAX as usize, "sets are numbered by u16, 0 is the empty one");

@@ -41,11 +41,13 @@ struct Node {
     hash: u32,
     /// Children other than `plus`.
     children: u32,
+    /// The only one of these, if it is known. Most nodes have one, and comparing its level is cheaper than hashing.
+    only: u32,
 }
 
 impl Node {
     fn new(parent: u32, level: u32) -> Self {
-        Self { parent, level, plus: NONE, value: NONE, hash: NONE, children: 0 }
+        Self { parent, level, plus: NONE, value: NONE, hash: NONE, children: 0, only: NONE }
     }
 
     fn is_unused(&self) -> bool {
@@ -83,9 +85,9 @@ impl<V> TopicTrie<V> {
     /// Calls `visit` with the value of every filter that matches `topic` [MQTT-4.7.1-2, MQTT-4.7.1-3].
     /// A filter that begins with a wildcard does not match a topic that begins with `$` [MQTT-4.7.2-1].
     pub fn match_topic<'t>(&'t self, topic: &str, mut visit: impl FnMut(&'t V)) {
-        let mut inline = [NONE; TOPIC_LEVELS_INLINE];
+        let mut inline = [Level::new(""); TOPIC_LEVELS_INLINE];
         let mut spilled = Vec::new();
-        let levels = self.levels_of(topic, &mut inline, &mut spilled);
+        let levels = levels_of(topic, &mut inline, &mut spilled);
         let system = topic.starts_with('$');
         // Branches still to be walked: a node, and how many levels lead to it.
         let mut open: Vec<(u32, usize)> = Vec::new();
@@ -96,14 +98,14 @@ impl<V> TopicTrie<V> {
             if wildcards && node.hash != NONE {
                 visit(self.values.at(node.hash));
             }
-            let Some(level) = levels.get(depth) else {
+            let Some(level) = levels.get_mut(depth) else {
                 if node.value != NONE {
                     visit(self.values.at(node.value));
                 }
                 next = open.pop();
                 continue;
             };
-            let exact = if node.children == 0 { None } else { self.child(index, *level) };
+            let exact = self.child(index, level);
             let plus = (wildcards && node.plus != NONE).then_some(node.plus);
             next = match (exact, plus) {
                 (Some(exact), Some(plus)) => {
@@ -197,33 +199,16 @@ impl<V> TopicTrie<V> {
         self.nodes.at(index)
     }
 
-    fn child(&self, node: u32, level: u32) -> Option<u32> {
-        if level == NONE {
+    fn child(&self, parent: u32, level: &mut Level<'_>) -> Option<u32> {
+        let Node { children, only, .. } = *self.node(parent);
+        if children == 0 {
             return None;
         }
-        self.edges.get(&edge(node, level)).copied()
-    }
-
-    fn levels_of<'a>(&self, topic: &str, inline: &'a mut [u32], spilled: &'a mut Vec<u32>) -> &'a [u32] {
-        let mut count = 0;
-        for level in topic.split('/') {
-            let id = self.levels.find(level);
-            match inline.get_mut(count) {
-                Some(place) if spilled.is_empty() => *place = id,
-                _ => {
-                    if spilled.is_empty() {
-                        spilled.extend_from_slice(inline);
-                    }
-                    spilled.push(id);
-                }
-            }
-            count += 1;
+        if only != NONE {
+            return (self.levels.text(self.node(only).level) == level.text).then_some(only);
         }
-        if spilled.is_empty() {
-            inline.get(..count).expect("only as many as fit were counted")
-        } else {
-            spilled
-        }
+        let id = *level.id.get_or_insert_with(|| self.levels.find(level.text));
+        if id == NONE { None } else { self.edges.get(&edge(parent, id)).copied() }
     }
 
     /// Node of a filter, and whether the filter is that node's `#`.
@@ -234,7 +219,7 @@ impl<V> TopicTrie<V> {
             at = if level == "+" {
                 Some(self.node(at).plus).filter(|plus| *plus != NONE)?
             } else {
-                self.child(at, self.levels.find(level))?
+                self.child(at, &mut Level::new(level))?
             };
         }
         Some((at, multi))
@@ -256,13 +241,16 @@ impl<V> TopicTrie<V> {
             self.nodes.at_mut(parent).plus = new;
             return new;
         }
-        if let Some(child) = self.child(parent, self.levels.find(level)) {
+        let mut level = Level::new(level);
+        if let Some(child) = self.child(parent, &mut level) {
             return child;
         }
         let level = self.levels.acquire(level);
         let new = self.nodes.insert(Node::new(parent, level));
         self.edges.insert(edge(parent, level), new);
-        self.nodes.at_mut(parent).children += 1;
+        let parent = self.nodes.at_mut(parent);
+        parent.only = if parent.children == 0 { new } else { NONE };
+        parent.children += 1;
         new
     }
 
@@ -279,12 +267,54 @@ impl<V> TopicTrie<V> {
                 parent.plus = NONE;
             } else {
                 parent.children -= 1;
+                parent.only = NONE;
                 self.edges.remove(&edge(node.parent, node.level));
                 self.levels.release(node.level);
             }
             at = node.parent;
         }
     }
+}
+
+/// A level of a topic or filter. It is hashed at most once, and only where the trie branches.
+#[derive(Clone, Copy)]
+struct Level<'a> {
+    text: &'a str,
+    id: Option<u32>,
+}
+
+impl<'a> Level<'a> {
+    fn new(text: &'a str) -> Self {
+        Self { text, id: None }
+    }
+}
+
+/// As `split('/')`, whose search costs more to set up than a short level does to scan.
+fn split_levels(path: &str) -> impl Iterator<Item = &str> {
+    let mut rest = Some(path);
+    std::iter::from_fn(move || {
+        let text = rest?;
+        let end = text.bytes().position(|byte| byte == b'/').unwrap_or(text.len());
+        rest = text.get(end + 1..);
+        text.get(..end)
+    })
+}
+
+fn levels_of<'a, 't>(
+    topic: &'t str,
+    inline: &'a mut [Level<'t>],
+    spilled: &'a mut Vec<Level<'t>>,
+) -> &'a mut [Level<'t>] {
+    let mut count = 0;
+    for text in split_levels(topic) {
+        let Some(place) = inline.get_mut(count) else {
+            spilled.extend(split_levels(topic).map(Level::new));
+            return spilled;
+        };
+        *place = Level::new(text);
+        count += 1;
+    }
+    inline.get_mut(..count).expect("only as many as fit were counted")
 }
 
 fn edge(node: u32, level: u32) -> u64 {
@@ -301,7 +331,7 @@ fn split_filter(filter: &str) -> (impl Iterator<Item = &str>, bool) {
         },
         None => (Some(filter), false),
     };
-    (path.into_iter().flat_map(|path| path.split('/')), multi)
+    (path.into_iter().flat_map(split_levels), multi)
 }
 
 /// Each distinct level text once, counted by the nodes that use it.
@@ -321,13 +351,13 @@ impl Levels {
         &self.slots.at(id).0
     }
 
-    fn acquire(&mut self, level: &str) -> u32 {
-        let known = self.find(level);
+    fn acquire(&mut self, level: Level<'_>) -> u32 {
+        let known = level.id.unwrap_or_else(|| self.find(level.text));
         if known != NONE {
             self.slots.at_mut(known).1 += 1;
             return known;
         }
-        let text: Arc<str> = level.into();
+        let text: Arc<str> = level.text.into();
         let id = self.slots.insert((Arc::clone(&text), 1));
         self.ids.insert(text, id);
         id
