@@ -359,6 +359,15 @@ pub struct DirectDelivery {
 /// A change of one connection's subscriptions in the node's routing table.
 #[derive(Clone, PartialEq, Debug)]
 pub enum LocalChange {
+    /// As `Add`, for all subscriptions of a resumed session. They are in order, which saves a search for each.
+    AddAll {
+        /// The subscriptions.
+        subscriptions: Vec<SubscribeFilter>,
+        /// Hash of the client identifier, for No Local.
+        client: u64,
+        /// Whether the session is durable.
+        durable: bool,
+    },
     /// A subscription was made, or replaced the one with the same filter.
     Add {
         /// Filter, options with the QoS granted, identifier.

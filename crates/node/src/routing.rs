@@ -178,6 +178,15 @@ impl Routing {
         let changed = match change {
             LocalChange::Add { subscription, client, durable } => {
                 self.add_local(conn, &subscription, client, durable);
+                self.filters.entry(conn).or_default().insert(subscription.filter);
+                true
+            }
+            LocalChange::AddAll { subscriptions, client, durable } => {
+                for subscription in &subscriptions {
+                    self.add_local(conn, subscription, client, durable);
+                }
+                let mut filters = subscriptions.into_iter().map(|subscription| subscription.filter).collect();
+                self.filters.entry(conn).or_default().append(&mut filters);
                 true
             }
             // What they mean is known to whoever knows the other nodes: see `fence` and `mark`.
@@ -453,7 +462,6 @@ impl Routing {
             Err(at) => {
                 subscribers.insert(at, new);
                 self.transient += usize::from(!durable);
-                self.filters.entry(conn).or_default().insert(subscription.filter.clone());
             }
         }
     }

@@ -146,7 +146,10 @@ impl Client {
         // They come in order, so the set is built without a search for each.
         let mut filters = subscriptions.iter().map(|subscription| subscription.filter.clone()).collect();
         self.subscribing.filters.append(&mut filters);
-        out.local.extend(subscriptions.into_iter().map(|subscription| self.addition(subscription)));
+        if !subscriptions.is_empty() {
+            let (client, durable) = (self.client_hash, !self.is_transient());
+            out.local.push(LocalChange::AddAll { subscriptions, client, durable });
+        }
     }
 
     /// Whether a SUBSCRIBE has to wait until what other nodes have forwarded until now has come: without a subscription nobody
@@ -270,11 +273,11 @@ impl Client {
 
     fn add_local(&mut self, subscription: SubscribeFilter, out: &mut ClientOutput) {
         self.subscribing.filters.insert(subscription.filter.clone());
-        out.local.push(self.addition(subscription));
-    }
-
-    fn addition(&self, subscription: SubscribeFilter) -> LocalChange {
-        LocalChange::Add { subscription, client: self.client_hash, durable: !self.is_transient() }
+        out.local.push(LocalChange::Add {
+            subscription,
+            client: self.client_hash,
+            durable: !self.is_transient(),
+        });
     }
 
     pub(super) fn remove_local(&mut self, filter: &TopicFilter, out: &mut ClientOutput) {

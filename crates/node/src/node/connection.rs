@@ -7,6 +7,7 @@
 //! Limits: bounded by the listener's limit of connections.
 
 use core::time::Duration;
+use std::collections::HashMap; // lookup only
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use quorate_codec::{PacketId, ReasonCode, TopicFilter};
@@ -113,7 +114,7 @@ pub(super) struct LocalRoute {
 #[derive(Debug, Default)]
 pub(super) struct Connections {
     pub(super) all: BTreeMap<ConnId, Connection>,
-    pub(super) routes: BTreeMap<(TopicFilter, RouteTarget), LocalRoute>,
+    pub(super) routes: HashMap<(TopicFilter, RouteTarget), LocalRoute>,
     /// Filters of closed connections that still count for their routes of QoS 0, each until when. Oldest first.
     pub(super) lingering: VecDeque<(Duration, TopicFilter)>,
     pub(super) subscribes: Subscribes,

@@ -69,7 +69,10 @@ impl Router {
                         marked.push((conn, ClientEvent::Marked(number)));
                     }
                 }
-                LocalChange::Add { .. } | LocalChange::Remove(_) | LocalChange::RemoveAll => {}
+                LocalChange::Add { .. }
+                | LocalChange::AddAll { .. }
+                | LocalChange::Remove(_)
+                | LocalChange::RemoveAll => {}
             }
             routing.apply_local(conn, change);
         }

@@ -338,7 +338,10 @@ impl World {
                         wakes = true;
                     }
                 }
-                LocalChange::Add { .. } | LocalChange::Remove(_) | LocalChange::RemoveAll => {}
+                LocalChange::Add { .. }
+                | LocalChange::AddAll { .. }
+                | LocalChange::Remove(_)
+                | LocalChange::RemoveAll => {}
             }
             process.routing.apply_local(conn, change);
         }
