@@ -129,6 +129,9 @@ pub const RETAINED_PAGE_MESSAGES_MAX: usize = 1024;
 /// for a durable session.
 pub const RETAINED_PAGE_BYTES_MAX: usize = 256 * 1024;
 
+/// Filters for which a partition is asked before SUBACK whether anything is retained. More are read without asking: they share the cost.
+pub const BOUND_FILTERS_MAX: usize = 16;
+
 /// Filters in one question for retained messages; for more there are further questions.
 pub const RETAINED_FILTERS_MAX: usize = 1024;
 

@@ -20,7 +20,7 @@ use crate::consensus::time::ToldTime;
 use crate::consensus::wire;
 use crate::edge::{DirectMessage, SessionDelivery};
 use crate::lease_requests::RequestNumber;
-use crate::limits::{COUNTERS_MAX, RETAINED_FILTERS_MAX, TIMES_TOLD_MAX, TOLD_NODES_MAX};
+use crate::limits::{BOUND_FILTERS_MAX, COUNTERS_MAX, RETAINED_FILTERS_MAX, TIMES_TOLD_MAX, TOLD_NODES_MAX};
 use crate::routing::Draw;
 use crate::site::Word;
 
@@ -132,6 +132,8 @@ pub enum PeerMessage {
         group: GroupId,
         /// Echoed.
         query: u64,
+        /// If there are any, and nothing is retained for them, the answer is position 0. Not before level 3.
+        filters: Vec<TopicFilter>,
     },
     /// Everything acknowledged before the question is at or before this position.
     RetainedBound {
@@ -387,10 +389,14 @@ impl PeerMessage {
                 out.put_u8(12);
                 out.put_u64_le(index.0);
             }
-            PeerMessage::RetainedBoundQuery { group, query } => {
-                out.put_u8(18);
+            PeerMessage::RetainedBoundQuery { group, query, filters } => {
+                out.put_u8(if filters.is_empty() { 18 } else { 31 });
                 out.put_u32_le(group.0);
                 out.put_u64_le(*query);
+                if !filters.is_empty() {
+                    put_count(out, filters.len());
+                    filters.iter().for_each(|filter| put_bytes(out, filter.as_str().as_bytes()));
+                }
             }
             PeerMessage::RetainedBound { query, index } => {
                 out.put_u8(19);
@@ -569,9 +575,10 @@ impl PeerMessage {
             },
             11 => PeerMessage::ControlApplied(LogIndex(reader.u64("applied")?)),
             12 => PeerMessage::Barrier(LogIndex(reader.u64("applied")?)),
-            18 => PeerMessage::RetainedBoundQuery {
+            kind @ (18 | 31) => PeerMessage::RetainedBoundQuery {
                 group: GroupId(reader.u32("group")?),
                 query: reader.u64("query")?,
+                filters: if kind == 31 { read_bound_filters(&mut reader)? } else { Vec::new() },
             },
             19 => PeerMessage::RetainedBound {
                 query: reader.u64("query")?,
@@ -679,6 +686,14 @@ fn read_retained_read(reader: &mut Reader) -> Result<PeerMessage, Malformed> {
     let after = read_topic(reader)?;
     let room = RetainedRoom { messages: reader.u32("room")?, bytes: reader.u32("room")? };
     Ok(PeerMessage::RetainedRead { group, query, filters, after, room })
+}
+
+fn read_bound_filters(reader: &mut Reader) -> Result<Vec<TopicFilter>, Malformed> {
+    let count = reader.count(5, "filter count")?;
+    if !(1..=BOUND_FILTERS_MAX).contains(&count) {
+        return Err(Malformed("filter count"));
+    }
+    (0..count).map(|_| read_filter(reader)).collect()
 }
 
 fn read_retained_found(reader: &mut Reader) -> Result<PeerMessage, Malformed> {

@@ -137,7 +137,7 @@ fn frames() -> Vec<PeerMessage> {
         PeerMessage::LeaseGrant { incarnation, number: RequestNumber(1234) },
         PeerMessage::ControlApplied(LogIndex(44)),
         PeerMessage::Barrier(LogIndex(43)),
-        PeerMessage::RetainedBoundQuery { group, query },
+        PeerMessage::RetainedBoundQuery { group, query, filters: Vec::new() },
         PeerMessage::RetainedBound { query, index: LogIndex(44) },
         PeerMessage::RetainedQuery { group, query, filter: filter.clone(), after: None, until: LogIndex(44) },
         PeerMessage::RetainedQuery { group, query, filter, after: Some(topic()), until: LogIndex(u64::MAX) },
@@ -199,6 +199,11 @@ fn frames_of_level_3() -> Vec<PeerMessage> {
             number: RequestNumber(1234),
             applied: LogIndex(44),
             confirms: Some(7),
+        },
+        PeerMessage::RetainedBoundQuery {
+            group: GroupId(3),
+            query: 9,
+            filters: vec![TopicFilter::new(Text::parse("a/#").unwrap()).unwrap()],
         },
     ]
 }
@@ -263,7 +268,7 @@ fn every_kind_of_frame_is_in_the_golden_file() {
     let kinds: std::collections::BTreeSet<String> =
         all.map(|frame| encoded(&frame)[2..4].to_owned()).collect();
     let expected: Vec<String> =
-        (1..=26).chain([28, 30]).chain(32..=33).map(|kind| format!("{kind:02x}")).collect();
+        (1..=26).chain([28]).chain(30..=33).map(|kind| format!("{kind:02x}")).collect();
     assert_eq!(kinds.into_iter().collect::<Vec<_>>(), expected);
 }
 

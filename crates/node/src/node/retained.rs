@@ -325,7 +325,7 @@ impl Node {
         }
     }
 
-    fn reads_in_batches(&self) -> bool {
+    pub(super) fn reads_in_batches(&self) -> bool {
         self.control().is_some_and(|control| control.level() >= RETAINED_BATCHES_LEVEL)
     }
 }

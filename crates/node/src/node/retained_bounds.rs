@@ -11,10 +11,12 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use quorate_codec::TopicFilter;
 use quorate_state::{GroupId, LogIndex};
 
 use super::Node;
 use super::connection::Waiting;
+use crate::limits::{BOUND_FILTERS_MAX, RETAINED_FILTER_BYTES_MAX};
 use crate::peer::PeerMessage;
 
 /// How long a SUBACK waits for partitions that do not answer: as long as one without a leader usually takes to find one.
@@ -22,6 +24,9 @@ const BOUND_WAIT_MAX: Duration = Duration::from_millis(1000);
 
 /// A question without an answer is asked again after this time.
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);
+
+/// The bound from a partition that has no message for the filters. No message lies at or before it.
+pub(super) const NOTHING_RETAINED: LogIndex = LogIndex(0);
 
 /// Positions by partition. A partition without one has no bound.
 pub(super) type Bounds = Arc<BTreeMap<GroupId, LogIndex>>;
@@ -34,6 +39,8 @@ struct Asking {
     missing: BTreeMap<GroupId, u64>,
     known: BTreeMap<GroupId, LogIndex>,
     waiting: Vec<Waiting>,
+    /// All of their filters, or none.
+    filters: Vec<TopicFilter>,
 }
 
 /// All questions that are out.
@@ -61,9 +68,18 @@ impl RetainedBounds {
     pub(super) fn take_ready(&mut self) -> Vec<(Waiting, Bounds)> {
         let mut ready = Vec::new();
         for number in std::mem::take(&mut self.ready) {
-            let Some(Asking { missing, known, waiting, .. }) = self.asking.remove(&number) else { continue };
+            let Some(Asking { missing, known, mut waiting, filters, .. }) = self.asking.remove(&number)
+            else {
+                continue;
+            };
             for query in missing.values() {
                 self.queries.remove(query);
+            }
+            if !filters.is_empty()
+                && missing.is_empty()
+                && known.values().all(|bound| *bound == NOTHING_RETAINED)
+            {
+                waiting.iter_mut().for_each(|waiting| waiting.retained.clear());
             }
             let bounds = Arc::new(known);
             ready.extend(waiting.into_iter().map(|waiting| (waiting, Arc::clone(&bounds))));
@@ -91,16 +107,32 @@ impl Node {
         }
         for (groups, waiting) in alike {
             let number = self.next_query();
+            let filters = self.filters_to_name(&waiting);
             let mut missing = BTreeMap::new();
             for group in groups {
                 let query = self.next_query();
                 missing.insert(group, query);
                 self.retained_bounds.queries.insert(query, (number, group));
-                self.ask_bound(group, query);
+                self.ask_bound(group, query, filters.clone());
             }
-            let asking = Asking { since: now, asked_at: now, missing, known: BTreeMap::new(), waiting };
+            let asking =
+                Asking { since: now, asked_at: now, missing, known: BTreeMap::new(), waiting, filters };
             self.retained_bounds.asking.insert(number, asking);
         }
+    }
+
+    /// To know that nothing is retained saves the read, and the two entries that defer live messages during it. A flow always reads: the
+    /// end of the read marks it as seeded.
+    fn filters_to_name(&self, waiting: &[Waiting]) -> Vec<TopicFilter> {
+        let is_flow =
+            |one: &Waiting| self.connections.all.get(&one.conn).is_some_and(|connection| connection.is_flow);
+        let filters = waiting.iter().flat_map(|one| &one.retained).map(|subscription| &subscription.filter);
+        let names = self.reads_in_batches()
+            && filters.clone().nth(BOUND_FILTERS_MAX).is_none()
+            && filters.clone().map(|filter| filter.as_str().len()).sum::<usize>()
+                <= RETAINED_FILTER_BYTES_MAX
+            && !waiting.iter().any(is_flow);
+        if names { filters.cloned().collect() } else { Vec::new() }
     }
 
     fn partitions_read_by(&self, waiting: &Waiting) -> Vec<GroupId> {
@@ -114,9 +146,9 @@ impl Node {
         groups.into_iter().collect()
     }
 
-    fn ask_bound(&mut self, group: GroupId, query: u64) {
+    fn ask_bound(&mut self, group: GroupId, query: u64, filters: Vec<TopicFilter>) {
         if let Some(leader) = self.leader_of(group) {
-            self.send(leader, PeerMessage::RetainedBoundQuery { group, query });
+            self.send(leader, PeerMessage::RetainedBoundQuery { group, query, filters });
         }
     }
 
@@ -130,14 +162,16 @@ impl Node {
         for (number, asking) in asking {
             if now.saturating_sub(asking.asked_at) >= ASK_AGAIN_AFTER {
                 asking.asked_at = now;
-                again.extend(asking.missing.iter().map(|(group, query)| (*group, *query)));
+                again.extend(
+                    asking.missing.iter().map(|(group, query)| (*group, *query, asking.filters.clone())),
+                );
             }
             if now.saturating_sub(asking.since) >= BOUND_WAIT_MAX {
                 ready.insert(*number);
             }
         }
-        for (group, query) in again {
-            self.ask_bound(group, query);
+        for (group, query, filters) in again {
+            self.ask_bound(group, query, filters);
         }
     }
 }

@@ -119,7 +119,9 @@ impl Node {
         let is_in_steps = self.standby_is_behind();
         for ((from, to), outbox) in &mut self.outboxes {
             let group = self.groups.get(from).filter(|_| is_in_steps);
-            outbox.step_to(group.map(|group| group.machine().outbox_last(*to)));
+            let last = group.map(|group| group.machine().outbox_last(*to));
+            // Routes leave at once. That control has them is worth one entry in a tick, not one for each SUBSCRIBE.
+            outbox.step_to(last.or((*to == CONTROL).then_some(StreamSeq(u64::MAX))));
         }
     }
 

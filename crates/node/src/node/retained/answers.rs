@@ -9,7 +9,7 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
-use quorate_codec::TopicName;
+use quorate_codec::{TopicFilter, TopicName};
 use quorate_state::{GroupId, NodeId, Partition, RetainedLook};
 
 use super::reads::ASK_AGAIN_AFTER;
@@ -19,13 +19,14 @@ use crate::limits::{
     RETAINED_PAGE_MESSAGES_MAX,
 };
 use crate::node::Node;
+use crate::node::retained_bounds::NOTHING_RETAINED;
 use crate::peer::{PeerMessage, RetainedFound, RetainedMessage, RetainedRoom, RetainedWish};
 
 /// What is asked.
 #[derive(Debug)]
 pub(in crate::node) enum Wanted {
-    /// The position up to which everything acknowledged by now is.
-    Bound,
+    /// The position up to which everything acknowledged by now is, or that nothing is retained for these filters.
+    Bound(Vec<TopicFilter>),
     /// Messages for one filter, asked for by a node of a lower level.
     Page(RetainedWish, Option<TopicName>),
     /// Messages for several filters.
@@ -135,7 +136,20 @@ impl Node {
                 continue;
             };
             let answer = match wanted {
-                Wanted::Bound => PeerMessage::RetainedBound { query, index: partition.position() },
+                Wanted::Bound(filters) => {
+                    let until = partition.position();
+                    let wishes: Vec<_> =
+                        filters.into_iter().map(|filter| RetainedWish { filter, until }).collect();
+                    // No message fits, so the search stops at the first match and reads no body.
+                    let room = RetainedRoom { messages: 1, bytes: 1 };
+                    let (found, looked) = self.find_retained(id, partition, &wishes, None, room);
+                    examined += looked;
+                    let has_none = !wishes.is_empty() && found.done as usize == wishes.len();
+                    PeerMessage::RetainedBound {
+                        query,
+                        index: if has_none { NOTHING_RETAINED } else { until },
+                    }
+                }
                 Wanted::Page(wish, after) => {
                     let room = RetainedRoom {
                         messages: u32::try_from(RETAINED_PAGE_MESSAGES_MAX).unwrap_or(u32::MAX),

@@ -150,3 +150,29 @@ fn routes_that_take_every_qos_end_with_their_connection() {
     world.drain();
     assert_eq!(direct_routes(&world), 0);
 }
+
+#[test]
+fn subscribe_takes_one_entry_of_its_partition_unless_something_is_retained() {
+    let mut world = with_subscriber("a/#");
+    let topic = "kept/1";
+    world.publish(1, 2, 1, topic, partition_of_topic(topic, cluster_config().partitions), true);
+    pass(&mut world, limits::TICK);
+    let before = entries(&world, home("sub"));
+    for filter in ["kept/2", "kept/+/x", "b/#"] {
+        subscribe_now(&mut world, filter);
+    }
+    assert_eq!((entries(&world, home("sub")) - before, world.delivered(1, 1).len()), (3, 0));
+    for (count, filter) in (1..).zip([topic, "kept/+"]) {
+        subscribe_now(&mut world, filter);
+        assert_eq!(world.delivered(1, 1).len(), count);
+    }
+}
+
+/// Subscribes, and checks that SUBACK waits for no tick.
+fn subscribe_now(world: &mut World, filter: &str) {
+    let earlier = world.events(1, 1).len();
+    let (packet_id, filters) = (PacketId::new(1).unwrap(), vec![subscription(filter)]);
+    world.request(1, 1, ClientRequest::Subscribe { packet_id, filters });
+    world.drain();
+    assert!(matches!(world.events(1, 1)[earlier], ClientEvent::Subscribed { .. }));
+}
