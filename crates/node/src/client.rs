@@ -425,6 +425,7 @@ impl Client {
     /// Gives empty buffers back: an idle connection must cost little.
     pub fn release_buffers(&mut self) {
         self.connection.release_buffers();
+        self.outgoing.release_buffers();
         if self.withheld.is_empty() {
             self.withheld = VecDeque::new();
         }
@@ -709,7 +710,9 @@ impl Client {
             self.needed_told = self.needed;
             out.needs_lease = Some(self.needed);
         }
-        if self.retained_given && !self.is_slow() && !self.outgoing.waits_for_output() {
+        // Prefetched messages may wait for as long as there is a backlog, and hold up no retained ones.
+        let is_behind = self.is_transient() && self.outgoing.waits_for_output();
+        if self.retained_given && !self.is_slow() && !is_behind {
             self.retained_given = false;
             out.requests.push(ClientRequest::RetainedTaken);
         }

@@ -81,6 +81,12 @@ pub const UNPERSISTED_ENTRIES_MAX: usize = 2;
 /// A client's acknowledgements wait for company, up to a tick, while its window is at least so many times what is in flight.
 pub const WINDOW_PER_GATHERED: usize = 4;
 
+/// Acknowledgements in a row after which messages are prefetched for a client with a small window.
+pub const PREFETCH_AFTER: u8 = 8;
+
+/// A longer pause between two of them ends the row: that client is not waiting for commits.
+pub const PREFETCH_PAUSE_MAX: Duration = Duration::from_millis(100);
+
 /// How long the routes of a durable session stay after its connection: longer than clients wait before they reconnect.
 pub const ROUTE_LINGER: Duration = Duration::from_secs(5);
 

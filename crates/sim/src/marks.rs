@@ -45,6 +45,7 @@ marks! {
     NodeDeclaredDead, "node-declared-dead", "control gave a node up";
     NewIncarnation, "new-incarnation", "a node that was given up began anew without a restart";
     StreamRewound, "stream-rewound", "a leader refused a piece of a stream, which went back";
+    Prefetched, "prefetched", "a node asked for messages beyond the window of a client";
     BarrierWaited, "barrier-waited", "SUBACK waited for a node that did not answer";
     Revoked, "revoked", "the ban of a client was answered";
     Takeover, "takeover", "a connection ended because its session had another";

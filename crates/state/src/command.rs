@@ -364,6 +364,13 @@ pub enum Command {
         /// Packet identifiers, in the order received.
         packet_ids: Vec<PacketId>,
     },
+    /// Sends the connection up to `PREFETCH_MAX` queued messages beyond its client's Receive Maximum. Not before level 3.
+    Prefetch {
+        /// Session.
+        session: SessionId,
+        /// Epoch of the connection.
+        epoch: Epoch,
+    },
     /// Deliveries that the connection did not send, because its client has no right to them. Those of a share group go back to it,
     /// and the others are dropped. Not before level 3.
     Decline {

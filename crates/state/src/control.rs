@@ -118,6 +118,9 @@ pub const REFUSED_LEVEL: u32 = 3;
 /// From this level on, a request for a lease names its sender's term, and so confirms control's leader.
 pub const CONFIRMING_REQUESTS_LEVEL: u32 = 3;
 
+/// From this level on, partitions know `Command::Prefetch`.
+pub const PREFETCH_LEVEL: u32 = 3;
+
 /// What is fixed when a cluster is bootstrapped.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClusterConfig {
@@ -810,6 +813,7 @@ impl Apply for Control {
             | Command::Recall { .. }
             | Command::Release { .. }
             | Command::Decline { .. }
+            | Command::Prefetch { .. }
             | Command::PublishWill { .. }
             | Command::WillsHandedOver { .. }
             | Command::AwaitWills { .. }

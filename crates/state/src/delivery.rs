@@ -10,11 +10,14 @@ use quorate_codec::{PacketId, QoS, ReasonCode};
 
 use crate::config::{Overflow, PartitionConfig};
 use crate::effect::{Deliver, DropReason, Effect};
+use crate::expiry::Expires;
 use crate::flow::FlowKind;
 use crate::ids::{Owner, Timestamp};
 use crate::inflight::InflightMessage;
 use crate::joined_shares::{Origin, ShareNews};
-use crate::limits::{BRIDGE_WINDOW_MAX, DEFERRED_MESSAGES_MAX, INFLIGHT_MESSAGES_MAX, PUBLISHER_WINDOW_MAX};
+use crate::limits::{
+    BRIDGE_WINDOW_MAX, DEFERRED_MESSAGES_MAX, INFLIGHT_MESSAGES_MAX, PREFETCH_MAX, PUBLISHER_WINDOW_MAX,
+};
 use crate::live::Live;
 use crate::queue::Queued;
 use crate::session::{DirtySessions, Session, dirty};
@@ -177,6 +180,25 @@ impl Delivery<'_> {
             } else {
                 break;
             }
+        }
+    }
+
+    /// Sends beyond the window; the connection holds these messages until its client has room. Stops at one that must not wait there: it
+    /// could expire, another member of its share group could take it, or live messages wait for it.
+    pub(crate) fn prefetch(&mut self, session: &mut Session, marks: &mut DirtySessions) {
+        let window = self.window(session);
+        if window == 0 || session.flow.is_some() || session.inflight.has_held() {
+            return;
+        }
+        let allowed = self.config.inflight_max.min(INFLIGHT_MESSAGES_MAX);
+        let window = (window + usize::from(PREFETCH_MAX)).min(allowed.into());
+        let may_wait =
+            |queued: &Queued| queued.expires == Expires::NEVER && !queued.is_shared() && !queued.retain();
+        while session.inflight.has_room(window)
+            && session.queue.front().is_some_and(may_wait)
+            && let Some(queued) = self.pop(session, marks)
+        {
+            self.send_new(session, marks, queued);
         }
     }
 

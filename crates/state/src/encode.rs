@@ -61,6 +61,7 @@ pub(crate) mod tag {
     pub(crate) const PURGE_OWNED: u8 = 28;
     pub(crate) const RECALL: u8 = 29;
     pub(crate) const DECLINE: u8 = 30;
+    pub(crate) const PREFETCH: u8 = 31;
     pub(crate) const ROUTE_ADD: u8 = 32;
     pub(crate) const ROUTE_REMOVE: u8 = 33;
     pub(crate) const NODE_UP: u8 = 34;
@@ -555,6 +556,7 @@ impl Command {
                 put_session(out, tag::ACKNOWLEDGE, *session, *epoch);
                 put_packet_ids(out, packet_ids);
             }
+            Self::Prefetch { session, epoch } => put_session(out, tag::PREFETCH, *session, *epoch),
             Self::Decline { session, epoch, packet_ids } => {
                 put_session(out, tag::DECLINE, *session, *epoch);
                 put_packet_ids(out, packet_ids);
@@ -727,6 +729,10 @@ impl Command {
             tag::RECEIVE => {
                 let (session, epoch) = session_epoch(&mut reader)?;
                 Self::Receive { session, epoch, packet_ids: packet_ids(&mut reader)? }
+            }
+            tag::PREFETCH => {
+                let (session, epoch) = session_epoch(&mut reader)?;
+                Self::Prefetch { session, epoch }
             }
             tag::DECLINE => {
                 let (session, epoch) = session_epoch(&mut reader)?;

@@ -531,6 +531,13 @@ impl Partition {
             Command::Recall { session, epoch, packet_id } => {
                 self.recall_packet_id(place, (session, epoch, packet_id), effects);
             }
+            Command::Prefetch { session, epoch } => {
+                if self.is_current(place, session, epoch, effects) {
+                    self.with_session(session, effects, |delivery, session, marks| {
+                        delivery.prefetch(session, marks)
+                    });
+                }
+            }
             Command::Decline { session, epoch, packet_ids } => {
                 let packet_ids = packet_ids.into_iter();
                 self.answered(

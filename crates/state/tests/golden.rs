@@ -361,6 +361,7 @@ fn level_3_commands() -> Vec<Command> {
         Command::PurgeOwned { client_id: text("sensor-7"), principal: text("plant") },
         Command::Recall { session, epoch, packet_id: PacketId::new(258).unwrap() },
         Command::Decline { session, epoch, packet_ids: vec![PacketId::new(258).unwrap()] },
+        Command::Prefetch { session, epoch },
     ]
 }
 

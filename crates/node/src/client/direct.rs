@@ -34,7 +34,7 @@ pub(super) struct Outgoing {
     queue_bytes: usize,
     packet_ids: PacketIds,
     /// Messages of the partition that found the window full. The partition keeps to the same window, so this holds only
-    /// what others took of it: direct messages of a transient session, or an earlier connection with a larger one.
+    /// what was prefetched, and what others took of it: direct messages of a transient session, or an earlier connection with a larger one.
     waiting: VecDeque<SessionDelivery>,
     /// Set while live messages wait behind retained ones. Boxed, because an idle connection has none.
     deferred: Option<Box<Deferred>>,
@@ -91,6 +91,13 @@ impl Outgoing {
     fn pop_ready(&mut self, config: &ClientConfig) -> Option<Queued> {
         let deferred = self.deferred.as_mut()?;
         if deferred.until().is_none() { deferred.pop() } else { self.pop_excess(config) }
+    }
+
+    /// Gives back the room that prefetched messages had.
+    pub(super) fn release_buffers(&mut self) {
+        if self.waiting.is_empty() {
+            self.waiting = VecDeque::new();
+        }
     }
 
     /// Forgets everything; how many messages that were.

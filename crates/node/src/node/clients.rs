@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use quorate_codec::{PacketId, ReasonCode, RetainHandling, TopicFilter};
 use quorate_state::command::{Command, SessionExpiry, SubscribeFilter};
+use quorate_state::control::PREFETCH_LEVEL;
 use quorate_state::hash::{client_hash, partition_of_client};
 use quorate_state::{
     ConnId, DeliverySeq, Epoch, GroupId, Incarnation, NodeId, Owner, Reply, SessionId, ShareVersion,
@@ -160,10 +161,15 @@ impl Node {
         let Some((group, Held { session, epoch, .. })) = self.held(conn) else { return };
         let op = Op::Acknowledge(conn, packet_ids.len());
         let command = Command::Acknowledge { session, epoch, packet_ids };
-        if self.connections.all.get(&conn).is_some_and(Connection::may_gather_acknowledgements) {
-            self.push_unhurried(group, &command, op);
-        } else {
-            self.push(group, &command, op);
+        let Some(connection) = self.connections.all.get_mut(&conn) else { return };
+        connection.note_acknowledgement(self.now);
+        if connection.may_gather_acknowledgements() {
+            return self.push_unhurried(group, &command, op);
+        }
+        let wants_prefetch = connection.wants_prefetch();
+        self.push(group, &command, op);
+        if wants_prefetch && self.control().is_some_and(|control| control.level() >= PREFETCH_LEVEL) {
+            self.push(group, &Command::Prefetch { session, epoch }, Op::Quiet);
         }
     }
 
@@ -252,6 +258,8 @@ impl Node {
             filters: Default::default(),
             receive_max,
             inflight: 0,
+            acknowledged_at: Duration::ZERO,
+            acknowledged_in_a_row: 0,
             reports_at_once: is_flow || positions,
             closing: false,
         };

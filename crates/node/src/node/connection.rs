@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use quorate_codec::{PacketId, ReasonCode, TopicFilter};
 use quorate_state::command::{RouteTarget, SessionExpiry, SubscribeFilter};
+use quorate_state::limits::PREFETCH_MAX;
 use quorate_state::{ConnId, DeliverySeq, Epoch, GroupId, NodeId, Owner, SessionId, ShareVersion, StreamSeq};
 
 use super::barrier::Announcement;
@@ -20,7 +21,7 @@ use super::shares::Joining;
 use super::subscribes::Subscribes;
 use crate::durable::Durable;
 use crate::edge::{Lineage, SessionDelivery};
-use crate::limits::WINDOW_PER_GATHERED;
+use crate::limits::{PREFETCH_AFTER, PREFETCH_PAUSE_MAX, WINDOW_PER_GATHERED};
 
 /// What a connection got from its home partition.
 #[derive(Clone, Debug)]
@@ -75,6 +76,9 @@ pub(super) struct Connection {
     pub(super) receive_max: u16,
     /// Deliveries whose acknowledgements its partition is not known to have applied.
     pub(super) inflight: usize,
+    /// When the client last acknowledged, and how often it has done so without a pause.
+    pub(super) acknowledged_at: Duration,
+    pub(super) acknowledged_in_a_row: u8,
     /// Others go by its acknowledgements: a flow's backlog, or the share groups that balance their members.
     pub(super) reports_at_once: bool,
     /// Set if its messages come with their positions; taken when it opens.
@@ -89,6 +93,22 @@ impl Connection {
     /// Whether its window is so far from full that no message waits for an acknowledgement.
     pub(super) fn may_gather_acknowledgements(&self) -> bool {
         !self.reports_at_once && self.inflight <= usize::from(self.receive_max) / WINDOW_PER_GATHERED
+    }
+
+    /// The client has acknowledged something.
+    pub(super) fn note_acknowledgement(&mut self, now: Duration) {
+        let is_prompt = now.saturating_sub(self.acknowledged_at) <= PREFETCH_PAUSE_MAX;
+        self.acknowledged_in_a_row = if is_prompt { self.acknowledged_in_a_row.saturating_add(1) } else { 1 };
+        self.acknowledged_at = now;
+    }
+
+    /// Whether a quick client has filled a small window, so that its next message would wait for a commit.
+    /// See: docs/decisions/0068-prefetch.md.
+    pub(super) fn wants_prefetch(&self) -> bool {
+        !self.reports_at_once
+            && self.receive_max <= PREFETCH_MAX
+            && self.inflight >= usize::from(self.receive_max)
+            && self.acknowledged_in_a_row >= PREFETCH_AFTER
     }
 }
 

@@ -375,6 +375,12 @@ impl World {
                 self.history.marks.hit(Mark::LeaderTransfer);
             }
             PeerMessage::StreamReject { .. } => self.history.marks.hit(Mark::StreamRewound),
+            PeerMessage::StreamAppend { commands, .. } => {
+                let last = commands.last().map(|last| Command::decode(&mut last.clone()));
+                if let Some(Ok(Command::Prefetch { .. })) = last {
+                    self.history.marks.hit(Mark::Prefetched);
+                }
+            }
             _ => {}
         }
     }

@@ -8,6 +8,7 @@ use quorate_codec::{QoS, TopicFilter};
 
 use crate::command::{SessionExpiry, Voucher};
 use crate::delivery::{Totals, window_max};
+use crate::limits::PREFETCH_MAX;
 use crate::live::Live;
 use crate::partition::{NO_ROUTE, Partition};
 use crate::session::Session;
@@ -56,7 +57,7 @@ impl Partition {
             // What was sent before an operator lowered `inflight_max` stays.
             let window =
                 if self.limits_were_set || session.positions { u16::MAX } else { self.config.inflight_max };
-            let window = usize::from(session.receive_max.min(window).max(1));
+            let window = usize::from(session.receive_max.saturating_add(PREFETCH_MAX).min(window).max(1));
             assert!(
                 session.inflight.sent() <= window || session.owner().is_none(),
                 "the window is respected"

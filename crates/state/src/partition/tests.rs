@@ -18,6 +18,7 @@ mod flow;
 mod hold;
 mod limits;
 mod once;
+mod prefetch;
 mod random;
 mod resource;
 mod share;

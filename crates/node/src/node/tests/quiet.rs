@@ -71,7 +71,19 @@ fn acknowledgement_that_opens_the_window_waits_for_nothing() {
     (1..=50).for_each(|number| publish(&mut world, number));
     for delivered in 10..50 {
         assert_eq!(world.delivered(1, 1).len(), delivered);
+        pass(&mut world, limits::PREFETCH_PAUSE_MAX + limits::TICK);
         acknowledge(&mut world);
+    }
+}
+
+#[test]
+fn quick_client_with_a_full_window_has_messages_prefetched() {
+    let mut world = with_subscriber("a/#");
+    (1..=100).for_each(|number| publish(&mut world, number));
+    for count in 1..=20 {
+        acknowledge(&mut world);
+        let ahead = if count < limits::PREFETCH_AFTER { 0 } else { quorate_state::limits::PREFETCH_MAX };
+        assert_eq!(world.delivered(1, 1).len(), 10 + usize::from(count) + usize::from(ahead));
     }
 }
 

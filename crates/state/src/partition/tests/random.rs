@@ -133,6 +133,7 @@ impl World {
                     .retain(|deliver| deliver.session != session || !packet_ids.contains(&deliver.packet_id));
                 Command::Acknowledge { session, epoch, packet_ids }
             }
+            60..63 if self.random.chance(30) => Command::Prefetch { session, epoch },
             60..63 if self.random.chance(50) => {
                 Command::DeferLive { session, epoch, defer: self.random.chance(70) }
             }
