@@ -301,6 +301,15 @@ impl PeerMessage {
         )
     }
 
+    /// Whether it only tells a partition's follower how far the log is committed. No acknowledgement waits for that.
+    #[must_use]
+    pub fn is_commit_notice(&self) -> bool {
+        let PeerMessage::Raft(group, message) = self else { return false };
+        *group != CONTROL
+            && message.get_msg_type() == raft::eraftpb::MessageType::MsgAppend
+            && message.entries.is_empty()
+    }
+
     /// Appends version, kind and fields; the shell puts the length before it.
     pub fn encode(&self, out: &mut BytesMut) {
         out.put_u8(FRAME_VERSION);

@@ -70,6 +70,12 @@ pub const PEER_KNOCK_PAUSE: Duration = Duration::from_millis(10);
 /// An attempt without an answer for this long is the last: the peer's lease decides.
 pub const PEER_KNOCK_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// How long a commit notice waits for the next message to the same peer. Alone it costs a write and wakes two threads.
+pub const PEER_UNHURRIED_WAIT: Duration = Duration::from_millis(10);
+
+/// Commit notices in the last tick from which on they wait: at a lower rate no message would come in time.
+pub const NOTICES_PER_TICK_MIN: usize = 12;
+
 /// How often a peer that dials this node, and has stopped to, is asked why: it may not know this node any more.
 pub const PEER_SILENT_PROBE: Duration = Duration::from_secs(2);
 

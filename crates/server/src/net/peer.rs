@@ -448,8 +448,10 @@ impl Links {
     }
 
     /// Lets the raft links write what was queued: once per turn, so that it leaves in one write.
-    pub fn flush(&self) {
-        self.peers.read().values().for_each(|peer| peer.raft.flush());
+    /// Returns when to call again at the latest.
+    pub fn flush(&self) -> Option<Instant> {
+        let now = Instant::now();
+        self.peers.read().values().filter_map(|peer| peer.raft.flush(now)).min()
     }
 
     /// All peers, whether there is a link or not.

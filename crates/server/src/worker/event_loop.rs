@@ -31,7 +31,7 @@ use crate::inbox::joins::Joins;
 use crate::inbox::operations::Operations;
 use crate::inbox::question::{LIVE_BLOCK_ENTRIES, Question};
 use crate::inbox::{Batch, Inbox};
-use crate::limits::STOP_TRANSFER_TIMEOUT;
+use crate::limits::{NOTICES_PER_TICK_MIN, STOP_TRANSFER_TIMEOUT};
 use crate::net::peer::{Links, PeerPlace, Urgency};
 use crate::net::site::links::SiteLinks;
 use crate::process::clock::Clock;
@@ -88,6 +88,12 @@ pub struct Worker {
     /// What the checkpoint writer cannot take yet, in its order. At most what `CHECKPOINT_JOBS_MAX` names for each group.
     checkpoint_jobs: VecDeque<CheckpointJob>,
     next_tick: Instant,
+    /// When the links must write what waits for company.
+    next_flush: Option<Instant>,
+    /// Commit notices sent since the last tick.
+    notices: usize,
+    /// Whether they wait for company.
+    gathers_notices: bool,
     events: Vec<(ConnId, ClientEvent)>,
     stopping_since: Option<Instant>,
     /// The node was given events after its turn: it has another one to take, without waiting for more.
@@ -114,6 +120,9 @@ impl Worker {
             checkpoint_writer,
             checkpoint_jobs: VecDeque::new(),
             next_tick: Instant::now(),
+            next_flush: None,
+            notices: 0,
+            gathers_notices: false,
             events: Vec::new(),
             stopping_since: None,
             unturned: false,
@@ -127,7 +136,8 @@ impl Worker {
         loop {
             // What has come meanwhile has its turn too, and nobody sleeps while there is work.
             let awake = std::mem::take(&mut self.unturned) || self.node.has_work();
-            let wait_until = if awake { Instant::now() } else { self.next_tick };
+            let due = self.next_flush.map_or(self.next_tick, |flush| flush.min(self.next_tick));
+            let wait_until = if awake { Instant::now() } else { due };
             self.context.inbox.take(&mut batch, !self.node.congested(), wait_until);
             let began = Instant::now();
             let now = self.context.clock.now();
@@ -208,6 +218,9 @@ impl Worker {
         if began >= self.next_tick {
             // A late tick is not made up for: time comes with every call.
             self.next_tick = began + TICK;
+            // At a standby, one group waits for what the followers of another have applied.
+            self.gathers_notices =
+                std::mem::take(&mut self.notices) >= NOTICES_PER_TICK_MIN && self.node.is_at_active_site();
             self.node.step(Event::WallClock(crate::process::clock::wall_time()), now);
             self.node.step(Event::Tick, now);
         }
@@ -226,7 +239,7 @@ impl Worker {
         }
         self.context.router.mailboxes.deliver_events(&mut self.events);
         if let Some(links) = &self.context.links {
-            links.flush();
+            self.next_flush = links.flush();
         }
     }
 
@@ -261,7 +274,14 @@ impl Worker {
     fn act_on(&mut self, action: Action) {
         match action {
             Action::Send(to, message) => {
-                let urgency = if message.is_urgent() { Urgency::Urgent } else { Urgency::Plain };
+                self.notices += usize::from(message.is_commit_notice());
+                let urgency = if message.is_urgent() {
+                    Urgency::Urgent
+                } else if self.gathers_notices && message.is_commit_notice() {
+                    Urgency::Unhurried
+                } else {
+                    Urgency::Plain
+                };
                 let encode = |out: &mut _| message.encode(out);
                 let sent = self.context.links.as_ref().is_some_and(|links| links.send(to, urgency, encode));
                 if !sent {

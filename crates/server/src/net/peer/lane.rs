@@ -6,6 +6,7 @@
 
 use std::io;
 use std::sync::{Arc, Weak};
+use std::time::Instant;
 
 use bytes::BytesMut;
 use futures_util::FutureExt;
@@ -16,7 +17,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 use tokio_rustls::TlsStream;
 
-use crate::limits::{PEER_KEEP_ALIVE, PEER_WRITE_AT_ONCE_BYTES_MAX, PEER_WRITE_BYTES};
+use crate::limits::{PEER_KEEP_ALIVE, PEER_UNHURRIED_WAIT, PEER_WRITE_AT_ONCE_BYTES_MAX, PEER_WRITE_BYTES};
 use crate::net::frame::{self, FrameKind};
 use crate::net::hello::LinkKind;
 
@@ -26,6 +27,8 @@ const SPARE_BYTES_MAX: usize = 1024 * 1024;
 /// Whether a message may wait behind large ones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Urgency {
+    /// It may, and it also waits for the next message, for up to `PEER_UNHURRIED_WAIT`.
+    Unhurried,
     /// It may.
     Plain,
     /// It leaves before all that is not urgent, as soon as the frame that is being written has left.
@@ -51,6 +54,8 @@ pub(super) struct Outgoing {
     /// Set while the link is up. It is weak, so that the socket closes with its task.
     writer: Option<Weak<SharedWriter>>,
     full: bool,
+    /// When the queue must leave, if all in it is unhurried.
+    waits_until: Option<Instant>,
 }
 
 /// A message has found no room.
@@ -119,8 +124,13 @@ impl Lane {
         if self.kind == LinkKind::Raft && outgoing.writer.is_none() {
             return false;
         }
+        if urgency != Urgency::Unhurried {
+            outgoing.waits_until = None;
+        } else if outgoing.bytes.is_empty() && outgoing.urgent.is_empty() {
+            outgoing.waits_until = Some(Instant::now() + PEER_UNHURRIED_WAIT);
+        }
         let queue = match urgency {
-            Urgency::Plain => &mut outgoing.bytes,
+            Urgency::Unhurried | Urgency::Plain => &mut outgoing.bytes,
             Urgency::Urgent => &mut outgoing.urgent,
         };
         if queue.len() >= self.bytes_max {
@@ -136,11 +146,15 @@ impl Lane {
     }
 
     /// Sends what is queued. A little is written by the caller, as far as the socket takes it: waking the task costs more than that.
-    pub(super) fn flush(&self) {
+    /// Returns when to call again, if something still waits for company.
+    pub(super) fn flush(&self, now: Instant) -> Option<Instant> {
         let mut outgoing = self.outgoing.lock();
         let bytes = outgoing.bytes.len() + outgoing.urgent.len();
         if bytes == 0 && !outgoing.full {
-            return;
+            return None;
+        }
+        if outgoing.waits_until.is_some_and(|until| now < until) {
+            return outgoing.waits_until;
         }
         let is_little = bytes <= PEER_WRITE_AT_ONCE_BYTES_MAX && !outgoing.full;
         let shared = outgoing.writer.as_ref().filter(|_| is_little).and_then(Weak::upgrade);
@@ -154,6 +168,7 @@ impl Lane {
         if !is_written {
             self.wake_writer();
         }
+        None
     }
 
     /// Writes until the connection fails, or must be reset because a raft link has lost a message.
@@ -220,6 +235,24 @@ impl Writer {
 mod tests {
     use super::*;
     use crate::limits::PEER_OUTGOING_BYTES_MAX;
+
+    #[test]
+    fn unhurried_message_leaves_with_the_next_one_or_when_its_time_is_up() {
+        let (lane, start) = (Lane::new(LinkKind::Raft, PEER_OUTGOING_BYTES_MAX), Instant::now());
+        lane.outgoing.lock().writer = Some(Weak::new());
+        let push = |urgency| assert!(lane.push(urgency, |out| out.extend_from_slice(b"xx")));
+        let flush = |now| (lane.flush(now), lane.ready.notified().now_or_never().is_some());
+        push(Urgency::Unhurried);
+        let until = flush(start).0.unwrap();
+        push(Urgency::Unhurried);
+        assert_eq!(flush(start), (Some(until), false), "the first one sets the time");
+        assert_eq!(flush(until), (None, true));
+        for order in [[Urgency::Unhurried, Urgency::Plain], [Urgency::Plain, Urgency::Unhurried]] {
+            drop(lane.empty());
+            order.into_iter().for_each(push);
+            assert_eq!(flush(start), (None, true));
+        }
+    }
 
     #[test]
     fn full_raft_queue_asks_for_a_reset_and_full_routing_queue_drops() {
