@@ -10,6 +10,7 @@
 
 use core::time::Duration;
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use bytes::BytesMut;
 use quorate_codec::{
@@ -139,7 +140,7 @@ enum Phase {
 /// One client connection.
 #[derive(Debug)]
 pub struct Connection {
-    config: Config,
+    config: Arc<Config>,
     phase: Phase,
     /// The client has ended the connection, and may still read answers.
     is_left: bool,
@@ -181,7 +182,8 @@ pub struct Connection {
 
 impl Connection {
     /// A connection that was just accepted.
-    pub fn new(config: Config, now: Duration) -> Self {
+    pub fn new(config: impl Into<Arc<Config>>, now: Duration) -> Self {
+        let config = config.into();
         let mut timers = TimerTable::default();
         timers.set(Timer::Connect, now, config.connect_deadline);
         Connection {
@@ -528,7 +530,7 @@ impl Connection {
 
     /// A client that takes none of its output is closed as soon as a silent one would be.
     pub fn hold_output_to_keep_alive(&mut self) {
-        let deadline = &mut self.config.output_deadline;
+        let deadline = &mut Arc::make_mut(&mut self.config).output_deadline;
         *deadline = self.keep_alive.silence_max.map_or(*deadline, |silence| silence.min(*deadline));
     }
 

@@ -74,7 +74,7 @@ use limits::{
 #[derive(Clone, Debug)]
 pub struct ClientConfig {
     /// Limits and capabilities of the protocol machine.
-    pub connection: quorate_connection::Config,
+    pub connection: Arc<quorate_connection::Config>,
     /// Longest session expiry granted, in seconds; `u32::MAX` grants sessions that never expire.
     pub session_expiry_max_s: u32,
     /// Most QoS 1 messages inflight to a client, whatever Receive Maximum it announces. At least 1.
@@ -159,7 +159,7 @@ pub struct Client {
     connection: Connection,
     phase: Phase,
     /// Other servers for the client, in case that it has to go.
-    server_reference: Option<Text>,
+    server_reference: Option<Box<Text>>,
     /// Hash of the client identifier; 0 before CONNECT.
     client_hash: u64,
     gate: Gate,
@@ -751,7 +751,7 @@ impl Client {
     fn send_away(&mut self, unknown: ReasonCode, out: &mut ClientOutput) {
         let told = matches!(self.phase, Phase::Open { .. }) || self.config.refers;
         match self.server_reference.take().filter(|_| told) {
-            Some(server) => self.connection.redirect(ReasonCode::USE_ANOTHER_SERVER, server),
+            Some(server) => self.connection.redirect(ReasonCode::USE_ANOTHER_SERVER, *server),
             None => self.connection.close(unknown),
         }
         self.finish(None, out);
@@ -759,7 +759,7 @@ impl Client {
 
     /// Other servers for the client, in case that it has to go; `None` when none is known.
     pub fn refer_to(&mut self, server_reference: Option<Text>) {
-        self.server_reference = server_reference;
+        self.server_reference = server_reference.map(Box::new);
     }
 
     fn close(&mut self, reason: ReasonCode, out: &mut ClientOutput) {

@@ -61,7 +61,7 @@ struct Harness {
 fn config() -> ClientConfig {
     ClientConfig {
         // No Keep Alive: what remains of timers is the client's own.
-        connection: quorate_connection::Config { keep_alive_max_s: 0, ..Default::default() },
+        connection: quorate_connection::Config { keep_alive_max_s: 0, ..Default::default() }.into(),
         session_expiry_max_s: 3600,
         inflight_max: 3,
         direct_queue_messages_max: 4,

@@ -263,7 +263,7 @@ impl Node {
             reports_at_once: is_flow || positions,
             closing: false,
         };
-        self.connections.all.insert(conn, connection);
+        self.connections.all.insert(conn, Box::new(connection));
         let owner = Owner { node: self.id, incarnation: self.incarnation, conn };
         let command = Command::Connect {
             client_id,

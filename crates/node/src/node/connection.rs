@@ -133,7 +133,8 @@ pub(super) struct LocalRoute {
 /// All connections.
 #[derive(Debug, Default)]
 pub(super) struct Connections {
-    pub(super) all: BTreeMap<ConnId, Connection>,
+    /// Boxed: ascending keys leave the nodes of the tree half empty.
+    pub(super) all: BTreeMap<ConnId, Box<Connection>>,
     pub(super) routes: HashMap<(TopicFilter, RouteTarget), LocalRoute>,
     /// Filters of closed connections that still count for their routes of QoS 0, each until when. Oldest first.
     pub(super) lingering: VecDeque<(Duration, TopicFilter)>,

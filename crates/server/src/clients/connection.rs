@@ -77,18 +77,22 @@ pub struct Arrival {
 
 /// Serves one connection until it ends, and keeps its place among those of its listener as long. Over a pipe, the HTTP
 /// connection keeps the place.
-pub async fn serve(
+pub fn serve(
     shared: Arc<ClientContext>,
     config: Arc<ClientConfig>,
     transport: Transport,
     arrival: Box<Arrival>,
-    _place: Option<Place>,
+    place: Option<Place>,
     figures: Arc<ListenerFigures>,
-) {
+) -> impl Future<Output = ()> {
+    // An `async fn` would keep room for its arguments.
     let mut task = ConnectionTask::open(shared, config, transport, arrival, figures);
-    let ended = task.run().await;
-    // In a box, or every connection would have room for this future.
-    Box::pin(task.close(ended)).await;
+    async move {
+        let ended = task.run().await;
+        // In a box, or every connection would have room for this future.
+        Box::pin(task.close(ended)).await;
+        drop((task, place));
+    }
 }
 
 /// Whether a denial can be what ended a connection in this way.
@@ -748,14 +752,14 @@ fn takes_direct(client: &mut Client) -> bool {
 mod tests {
     use super::*;
 
-    /// With tokio's header, the task then fits in the allocator's class of 2,560 bytes. The next one has 3,072.
+    /// With tokio's header and 128 bytes for its alignment, the task then fits in the allocator's class of 2,560 bytes. The next one has 3,072.
     #[test]
     fn task_of_a_connection_stays_small() {
         fn size<A, B, C, D, E, F, Task>(_: impl Fn(A, B, C, D, E, F) -> Task) -> usize {
             size_of::<Task>()
         }
         assert!(
-            size(serve) <= 2448,
+            size(serve) <= 2320,
             "{} bytes, {} of them its state",
             size(serve),
             size_of::<ConnectionTask>()

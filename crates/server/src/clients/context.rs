@@ -147,7 +147,7 @@ impl ClientContext {
             return config;
         }
         let mut own = ClientConfig::clone(&config);
-        own.connection.limits.packet_bytes_max = SMALL_PACKET_BYTES_MAX;
+        Arc::make_mut(&mut own.connection).limits.packet_bytes_max = SMALL_PACKET_BYTES_MAX;
         Arc::new(own)
     }
 }

@@ -479,7 +479,7 @@ impl Service {
             (None, false) => client_config.clone(),
             (packet_bytes_max, refers) => {
                 let mut own = ClientConfig { refers, ..ClientConfig::clone(client_config) };
-                let limits = &mut own.connection.limits;
+                let limits = &mut Arc::make_mut(&mut own.connection).limits;
                 limits.packet_bytes_max = limits.packet_bytes_max.min(packet_bytes_max.unwrap_or(u32::MAX));
                 Arc::new(own)
             }

@@ -97,7 +97,7 @@ pub fn client_config(config: &Config, settings: &Settings, budget: MemoryBudget)
     };
     let in_force = settings.session_limits();
     let config = ClientConfig {
-        connection,
+        connection: Arc::new(connection),
         session_expiry_max_s: in_force.session_expiry_max_s,
         inflight_max: in_force.inflight_max,
         direct_queue_messages_max: DIRECT_QUEUE_MESSAGES_MAX,
@@ -119,7 +119,7 @@ pub fn with_limits(config: &ClientConfig, limits: SessionLimits) -> ClientConfig
         subscriptions_max,
         ..config.clone()
     };
-    config.connection.limits.filters_per_packet_max =
+    Arc::make_mut(&mut config.connection).limits.filters_per_packet_max =
         subscriptions_max.max(Limits::default().filters_per_packet_max);
     config
 }
