@@ -297,6 +297,7 @@ impl ConnectionTask {
                 continue;
             }
             let lacks = if self.pass().is_some() { None } else { self.reserved.lacks(&self.input) };
+            self.reserved.allocate(&mut self.input);
             let read = self.declare_reading(lacks.is_some());
             self.arm(sleep.as_mut());
             tokio::select! {

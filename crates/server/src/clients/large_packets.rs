@@ -7,10 +7,11 @@
 
 use std::sync::Arc;
 
+use bytes::BytesMut;
 use quorate_codec::announced_len;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::limits::LARGE_PACKET_BYTES;
+use crate::limits::{CLIENT_READ_BYTES, LARGE_PACKET_BYTES};
 
 /// Bytes of a permit.
 const UNIT_BYTES: usize = 4096;
@@ -52,6 +53,13 @@ impl Reserved {
             self.0 = None;
         }
         packet.filter(|bytes| has != Some(*bytes))
+    }
+
+    /// Grows `input` to the reserved size, and a last read beyond it. Growing with each read would copy the packet twice.
+    pub fn allocate(&self, input: &mut BytesMut) {
+        if let Some((bytes, _)) = &self.0 {
+            input.reserve((bytes + CLIENT_READ_BYTES).saturating_sub(input.len()));
+        }
     }
 }
 
