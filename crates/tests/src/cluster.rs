@@ -88,7 +88,9 @@ impl Cluster {
     pub fn start_with(test: &str, count: usize, binary: &Path) -> Result<Cluster> {
         let dir = std::env::temp_dir().join(format!("quorate-test-{}-{test}", std::process::id()));
         let base = free_ports()?;
-        let log = std::fs::File::create(dir.with_extension("log"))?;
+        // Restarted nodes share the file: a writer that does not append would overwrite their lines.
+        let log = std::fs::File::options().create(true).append(true).open(dir.with_extension("log"))?;
+        log.set_len(0)?;
         let mut dev = Command::new(binary)
             .args(["dev", "--fresh", "--json", "--nodes", &count.to_string()])
             .args(["--mqtt-port", &base.to_string(), "--admin-port", &(base + 4).to_string()])
