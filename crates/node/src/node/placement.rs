@@ -128,6 +128,17 @@ impl Node {
         }
     }
 
+    /// A learner of control asks for no votes, nor does a node that has no state yet. That it has not found the leader shows only in
+    /// this: its link is up, and control does not count it as live.
+    fn tell_nodes_to_strays(&mut self) {
+        let nodes = self.control().into_iter().flat_map(|control| control.nodes());
+        let absent = nodes.filter(|(_, status)| matches!(status, NodeStatus::Joining | NodeStatus::Down));
+        let strays = absent.map(|(record, _)| record.id).filter(|node| self.peers_up.contains(node));
+        for node in strays.collect::<Vec<_>>() {
+            self.tell_nodes(node);
+        }
+    }
+
     /// What [`Node::tell_nodes`] of another one has said. It counts until this node has come as far itself.
     pub(super) fn nodes_told(&mut self, index: LogIndex, nodes: Vec<PeerAddress>) {
         let known = self.changes.nodes_told.as_ref().map(|(known, _)| *known);
@@ -426,6 +437,7 @@ impl Node {
             self.move_replicas(id);
         }
         self.tell_members(now);
+        self.tell_nodes_to_strays();
         self.tell_quiet(now);
         self.drop_replicas();
         self.hand_over_all();

@@ -79,6 +79,8 @@ struct Member {
     node: Node,
     log: Arc<MemoryLog>,
     events: BTreeMap<ConnId, Vec<ClientEvent>>,
+    /// The nodes that the shell was last told to link to.
+    peers: Vec<NodeId>,
     lease_until: Duration,
     requests: LeaseRequests,
     /// Of the definitions, as the shell was told.
@@ -182,6 +184,7 @@ fn member(config: NodeConfig, groups: Vec<RestoredGroup>, now: Duration) -> Memb
         node,
         log,
         events: BTreeMap::new(),
+        peers: Vec::new(),
         lease_until: Duration::ZERO,
         requests: LeaseRequests::default(),
         revision: Revision::default(),
@@ -294,6 +297,7 @@ impl World {
                     None => later.push(Event::HandOversArrived(number)),
                 },
                 Action::Definitions(update) => member.revision = update.revision,
+                Action::Peers(peers) => member.peers = peers.iter().map(|peer| peer.node).collect(),
                 Action::LeaseUntil(until) => member.lease_until = until,
                 Action::LeaseRequested(number) => member.requests.sent = number,
                 Action::LeaseGranted(number) => member.requests.granted = number,

@@ -356,3 +356,15 @@ fn node_that_looks_for_a_leader_of_control_is_told_of_the_nodes_that_have_come()
     assert_eq!(heard(later, &more), Some(others));
     assert_eq!(heard(LogIndex(index.0 + 999), &nodes), None, "older than what it has heard");
 }
+
+#[test]
+fn node_without_state_or_a_link_to_the_leader_is_told_who_the_nodes_are() {
+    let mut world = World::new(3);
+    world.until("ready", World::ready);
+    world.until("leadership spread", |world| world.led().iter().all(|count| (1..=2).contains(count)));
+    let (leader, fourth) = (world.leader_of_control(), NodeId(4));
+    world.cut.extend([(leader, fourth), (fourth, leader)]);
+    assert_eq!(world.join("n4", 40), fourth);
+    world.until("a word of the leader", |world| world.members[&fourth].peers.contains(&leader));
+    assert_eq!(world.members[&fourth].node.groups[&CONTROL].applied(), LogIndex(0));
+}
