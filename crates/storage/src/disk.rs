@@ -22,6 +22,9 @@ pub use view::ViewDisk;
 /// Bytes written at once when zeros are written. Linux caches a file in pieces of this size, and a small sync walks a whole piece.
 const ZERO_CHUNK_BYTES: usize = 64 << 10;
 
+/// The unit in which common file systems read and write.
+pub(crate) const PAGE_BYTES: usize = 4096;
+
 /// A directory tree. Paths are relative to its root, parts separated by `/`; the root itself is the empty path.
 pub trait Disk: Send + Sync + 'static {
     /// Creates a file of `length` zero bytes, written out so that later writes inside it allocate nothing.
@@ -42,7 +45,7 @@ pub trait Disk: Send + Sync + 'static {
     /// from a cache that a failed sync has made a liar.
     fn open(&self, path: &str) -> io::Result<Arc<dyn DiskFile>>;
 
-    /// Opens a file whose content does not matter. It stays cached: a write that ends within an uncached page must first read it.
+    /// Opens a file whose content does not matter. It stays cached, so writes need no new pages.
     fn open_to_overwrite(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
         self.open(path)
     }
@@ -84,6 +87,11 @@ pub trait DiskFile: Send + Sync {
 
     /// Writes all of `bytes`, growing the file if needed.
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
+
+    /// As `write_at`, where the rest of the last `PAGE_BYTES` page is within the file and means nothing. It may become zeros.
+    fn append_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.write_at(offset, bytes)
+    }
 
     /// Makes content and length durable. After an error nothing may be assumed: the process must stop.
     fn sync_data(&self) -> io::Result<()>;

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use crate::bodies::Bodies;
 use crate::cache::{Cached, Origin, Place};
 use crate::copy::{CopyWriter, Row};
-use crate::disk::{Disk, DiskFile, is_no_space, leaves};
+use crate::disk::{Disk, DiskFile, PAGE_BYTES, is_no_space, leaves};
 use crate::field::length_u32;
 use crate::index::{Position, SegmentState};
 use crate::limits::{
@@ -28,6 +28,9 @@ use crate::record::{Draft, Kind, SEGMENT_HEADER_BYTES, SegmentHeader, Stamp, enc
 use crate::recovery::{self, OpenError, Recovery};
 use crate::segment::{segment_name, spare_name};
 use crate::{Group, HardState, Index, Term};
+
+// Segments are multiples of their header, so the page in which an append ends is within the file.
+const _: () = assert!(SEGMENT_HEADER_BYTES.is_multiple_of(PAGE_BYTES));
 
 /// How a log is laid out.
 #[derive(Clone, Debug)]
@@ -448,7 +451,7 @@ impl Log {
             self.copy.push(&Row::of(&header, buffer.get(at..).unwrap_or_default(), offset));
             self.stamp.sequence += 1;
         }
-        let result = self.head.file.write_at(start, &buffer);
+        let result = self.head.file.append_at(start, &buffer);
         assert!(buffer.len() as u64 == bytes, "the sum of the records is the length of the batch");
         buffer.shrink_to(WRITE_BUFFER_BYTES_KEPT);
         self.buffer = buffer;

@@ -18,11 +18,18 @@ use crate::random::Random;
 use crate::tracer::{self, Tracer};
 
 /// Calls of a running node, and how many of each come soon.
-const RUNNING: [(&str, usize); 3] = [("pwrite64", 60), ("fdatasync", 60), ("fsync", 3)];
+const RUNNING: [(&str, usize); 4] = [("pwritev", 60), ("pwrite64", 60), ("fdatasync", 60), ("fsync", 3)];
 
 /// Calls of a node that starts.
-const STARTING: [(&str, usize); 6] =
-    [("pwrite64", 8), ("fdatasync", 8), ("fsync", 8), ("rename", 1), ("unlink", 1), ("mkdir", 3)];
+const STARTING: [(&str, usize); 7] = [
+    ("pwritev", 8),
+    ("pwrite64", 8),
+    ("fdatasync", 8),
+    ("fsync", 8),
+    ("rename", 1),
+    ("unlink", 1),
+    ("mkdir", 3),
+];
 
 /// A call that does not come in so long will not.
 const COMES_WITHIN: Duration = Duration::from_secs(6);

@@ -4,14 +4,15 @@
 //! Invariants: a created file is zero-filled by writing, so that later syncs carry data only, no allocation.
 
 use std::fs::{File, OpenOptions, TryLockError};
-use std::io;
+use std::io::{self, IoSlice};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustix::fs::{Advice, FallocateFlags};
 
-use super::{Disk, DiskFile, DiskUsage, Lock, parent, write_zeros};
+use super::{Disk, DiskFile, DiskUsage, Lock, PAGE_BYTES, parent, write_zeros};
+use crate::field::memory;
 
 /// A sync of the log waits behind all the zeros that the device has been given.
 const ZEROS_PER_SYNC_BYTES: u64 = 4 << 20;
@@ -177,6 +178,18 @@ impl DiskFile for OsFile {
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.0.write_all_at(bytes, offset)
+    }
+
+    /// The kernel reads a page from the device before it changes a part of it, unless the page is cached. A scrub leaves none cached.
+    fn append_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        static ZEROS: [u8; PAGE_BYTES] = [0; PAGE_BYTES];
+        let end = offset + bytes.len() as u64;
+        let padding = end.next_multiple_of(PAGE_BYTES as u64) - end;
+        let enters_page = end > offset.next_multiple_of(PAGE_BYTES as u64);
+        let zeros = ZEROS.get(..memory(padding)).filter(|_| enters_page).unwrap_or_default();
+        let slices = [IoSlice::new(bytes), IoSlice::new(zeros)];
+        let written = rustix::io::retry_on_intr(|| rustix::io::pwritev(&self.0, &slices, offset))?;
+        self.write_at(offset + written as u64, bytes.get(written..).unwrap_or_default())
     }
 
     fn sync_data(&self) -> io::Result<()> {
