@@ -31,7 +31,7 @@ pub trait Disk: Send + Sync + 'static {
     /// Fails with `AlreadyExists` if the name is taken. When it fails in mid-way no file is left behind.
     fn create(&self, path: &str, length: u64) -> io::Result<Arc<dyn DiskFile>>;
 
-    /// Takes room for `length` bytes under this name; what the file holds says nothing. Replaces what has the name. When it fails
+    /// Takes room for `length` bytes under this name. They read as zeros, but may not be written yet. Replaces what has the name. When it fails
     /// no file is left behind.
     fn allocate(&self, path: &str, length: u64) -> io::Result<()> {
         match self.unlink(path) {

@@ -19,9 +19,9 @@ use crate::disk::{Disk, DiskFile, PAGE_BYTES, is_no_space, leaves};
 use crate::field::length_u32;
 use crate::index::{Position, SegmentState};
 use crate::limits::{
-    APPEND_BYTES_MAX, BODY_FILE_BYTES_DEFAULT, CACHE_BYTES_DEFAULT, RECORD_PAYLOAD_BYTES_MAX,
-    SEGMENT_BYTES_DEFAULT, SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN, SHORT_SEGMENT_BYTES, SPARE_SEGMENTS_DEFAULT,
-    WRITE_BUFFER_BYTES_KEPT,
+    APPEND_BYTES_MAX, BODY_FILE_BYTES_DEFAULT, BULK_SYNC_BYTES, CACHE_BYTES_DEFAULT,
+    RECORD_PAYLOAD_BYTES_MAX, SEGMENT_BYTES_DEFAULT, SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN,
+    SHORT_SEGMENT_BYTES, SPARE_SEGMENTS_DEFAULT, WRITE_BUFFER_BYTES_KEPT,
 };
 use crate::reader::{LogReader, ReadError, Shared};
 use crate::record::{Draft, Kind, SEGMENT_HEADER_BYTES, SegmentHeader, Stamp, encode, seed_of};
@@ -193,13 +193,14 @@ pub struct LogStatus {
     pub record_bytes: u64,
 }
 
-/// Zero-fills a spare segment; may run on any thread, and takes as long as writing that much takes.
+/// Makes a spare segment; may run on any thread, and can take as long as writing that much takes.
 pub struct SpareTask {
     disk: Arc<dyn Disk>,
     path: String,
     number: u32,
     length: u64,
     kept_bytes: u64,
+    is_bulk: bool,
 }
 
 /// A spare segment that is ready.
@@ -215,8 +216,11 @@ impl SpareTask {
         if !leaves(self.disk.as_ref(), self.length, self.kept_bytes) {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        let file = self.disk.create(&self.path, self.length)?;
-        file.sync_data()?;
+        if self.is_bulk {
+            self.disk.allocate(&self.path, self.length)?;
+        } else {
+            self.disk.create(&self.path, self.length)?.sync_data()?;
+        }
         Ok(Spare { number: self.number, length: self.length })
     }
 }
@@ -242,6 +246,10 @@ pub struct Log {
     pub(crate) spares: Vec<Spare>,
     pub(crate) spare_number_next: u32,
     spare_pending: bool,
+    /// The figures when the head began.
+    status_at_head: LogStatus,
+    /// The segment before the head was written in large pieces. See: docs/decisions/0069-no-zeros-under-bulk-load.md.
+    is_bulk: bool,
     poisoned: bool,
     /// What is written now is little and lets more go, or the log cannot be opened without it: a segment that begins for it is short, and
     /// may take half of what others are to have.
@@ -281,6 +289,8 @@ impl Log {
             spares,
             spare_number_next,
             spare_pending,
+            status_at_head: status,
+            is_bulk: false,
             poisoned,
             makes_room: false,
             buffer,
@@ -351,7 +361,7 @@ impl Log {
         self.spare_pending = true;
         let (path, number) = self.spare_path_next();
         let LogOptions { segment_bytes: length, kept_bytes, .. } = self.options;
-        Some(SpareTask { disk: self.disk.clone(), path, number, length, kept_bytes })
+        Some(SpareTask { disk: self.disk.clone(), path, number, length, kept_bytes, is_bulk: self.is_bulk })
     }
 
     /// Takes the result of a `SpareTask`.
@@ -494,6 +504,9 @@ impl Log {
         let needed = SEGMENT_HEADER_BYTES as u64 + bytes;
         let spare = self.take_spare(needed)?;
         self.sync()?;
+        let before = std::mem::replace(&mut self.status_at_head, self.status);
+        let syncs = (self.status.syncs - before.syncs).max(1);
+        self.is_bulk = (self.status.record_bytes - before.record_bytes) / syncs >= BULK_SYNC_BYTES;
         let number = self.head.number + 1;
         let header = SegmentHeader {
             number,
