@@ -99,6 +99,13 @@ pub const CLIENT_TURN_BYTES: usize = CLIENT_READ_BYTES;
 /// 64 KiB, so that a slow receiver never slows a publisher below 32 MiB/s.
 pub const PUBLISHER_GIVES_WAY: Duration = Duration::from_millis(2);
 
+/// Many such publishers take turns, each message counting this long: together they still bring 200,000 a second. Otherwise they would take
+/// the processor from the receiver, and most of their messages would be dropped.
+pub const PRESSED_MESSAGE_TIME: Duration = Duration::from_micros(5);
+
+/// Longest wait for such a turn. Also never more than `PUBLISHER_GIVES_WAY` for each message, which spares those who publish little.
+pub const PUBLISHER_GIVES_WAY_MAX: Duration = Duration::from_millis(100);
+
 /// A receiver that has taken nothing for this long makes no progress: no publisher gives way to it.
 pub const RECEIVER_STANDS_STILL: Duration = Duration::from_millis(100);
 

@@ -22,7 +22,7 @@ use crate::clients::large_packets::LargePackets;
 use crate::clients::linger::Lingering;
 use crate::inbox::Inbox;
 use crate::inbox::question::Question;
-use crate::limits::{PUBLISHER_GIVES_WAY, SMALL_PACKET_BYTES_MAX};
+use crate::limits::SMALL_PACKET_BYTES_MAX;
 use crate::process::clock::Clock;
 use crate::status::diagnostics::Diagnostics;
 use crate::status::metrics::Metrics;
@@ -116,7 +116,7 @@ impl ClientContext {
         if let Some(needed) = out.needs_lease.take() {
             self.wait_for_lease(conn, needed);
         }
-        let pressed = self.router.deliver_direct(&mut out.direct);
+        let pause = self.router.deliver_direct(&mut out.direct);
         self.router.forward(out);
         for (reason, count) in out.dropped.drain(..) {
             self.metrics.dropped(reason, count);
@@ -124,8 +124,9 @@ impl ClientContext {
         if !out.requests.is_empty() {
             self.inbox.post_requests(conn, &mut out.requests).await;
         }
-        if pressed {
-            tokio::time::sleep(PUBLISHER_GIVES_WAY).await;
+        if let Some(pause) = pause {
+            // In a box, or every connection would have room for this future.
+            Box::pin(tokio::time::sleep(pause)).await;
         }
     }
 

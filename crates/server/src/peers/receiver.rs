@@ -157,7 +157,7 @@ impl PeerReceiver {
         }
         context.router.marks_answered(marked);
         // The link carries what is for others too: it gives way to nobody.
-        let _pressed = context.router.deliver_direct(&mut deliveries);
+        let _pause = context.router.deliver_direct(&mut deliveries);
         // Who gets the answer may rely on what came before the mark being with its receivers.
         if let Some(links) = &context.links {
             for answer in answers {

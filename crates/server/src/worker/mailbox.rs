@@ -18,7 +18,8 @@ use quorate_state::ConnId;
 use tokio::sync::Notify;
 
 use crate::limits::{
-    MAILBOX_DIRECT_BYTES_MAX, MAILBOX_DIRECT_MESSAGES_MAX, MAILBOX_PRESSED_BYTES, RECEIVER_STANDS_STILL,
+    MAILBOX_DIRECT_BYTES_MAX, MAILBOX_DIRECT_MESSAGES_MAX, MAILBOX_PRESSED_BYTES, PRESSED_MESSAGE_TIME,
+    PUBLISHER_GIVES_WAY, PUBLISHER_GIVES_WAY_MAX, RECEIVER_STANDS_STILL,
 };
 
 /// What waits for one connection.
@@ -79,8 +80,8 @@ impl Drop for Mailbox {
 pub struct Pushed {
     /// Dropped, because a mailbox was full.
     pub dropped: u64,
-    /// A mailbox is half full, and its connection makes progress.
-    pub pressed: bool,
+    /// How long the publisher gives way, if a mailbox is half full and its connection makes progress.
+    pub pause: Option<Duration>,
 }
 
 #[derive(Default)]
@@ -88,6 +89,17 @@ struct Content {
     events: Vec<ClientEvent>,
     direct: Vec<DirectDelivery>,
     direct_bytes: usize,
+    /// When the last of the publishers that give way has had its turn.
+    paused_until: Duration,
+}
+
+impl Content {
+    /// Puts the publisher of so many messages behind those that give way already; how long it waits.
+    fn pause_for(&mut self, messages: u32, now: Duration) -> Duration {
+        let until = self.paused_until.max(now) + PRESSED_MESSAGE_TIME * messages;
+        self.paused_until = until.min(now + PUBLISHER_GIVES_WAY_MAX);
+        (self.paused_until - now).min(PUBLISHER_GIVES_WAY * messages).max(PUBLISHER_GIVES_WAY)
+    }
 }
 
 impl Mailbox {
@@ -112,11 +124,12 @@ impl Mailbox {
 
     /// Puts direct deliveries in.
     pub fn push_direct(&self, deliveries: impl Iterator<Item = DirectDelivery>, now: Duration) -> Pushed {
-        let mut dropped = 0;
+        let (mut messages, mut dropped) = (0, 0);
         let bytes_max = self.room.bytes_max();
         let mut content = self.content.lock();
         let before = content.direct_bytes;
         for delivery in deliveries {
+            messages += 1;
             let bytes = direct_bytes(&delivery);
             // While there is room at all, one message is never too large: it would never come.
             let alone = content.direct.is_empty() && bytes_max > MAILBOX_PRESSED_BYTES;
@@ -131,13 +144,15 @@ impl Mailbox {
         let half = content.direct.len() * 2 >= MAILBOX_DIRECT_MESSAGES_MAX
             || content.direct_bytes.saturating_mul(2) >= bytes_max;
         self.room.held_bytes.fetch_add(content.direct_bytes - before, Ordering::Relaxed);
+        let progress = Duration::from_millis(self.progress_ms.load(Ordering::Relaxed));
+        let is_pressed = half && now.saturating_sub(progress) < RECEIVER_STANDS_STILL;
+        let pause = is_pressed.then(|| content.pause_for(messages, now));
         drop(content);
         if dropped > 0 {
             self.dropped.fetch_add(dropped, Ordering::Relaxed);
         }
         self.arrived.notify_one();
-        let progress = Duration::from_millis(self.progress_ms.load(Ordering::Relaxed));
-        Pushed { dropped, pressed: half && now.saturating_sub(progress) < RECEIVER_STANDS_STILL }
+        Pushed { dropped, pause }
     }
 
     /// The client has published.
@@ -300,7 +315,7 @@ impl Mailboxes {
                 Some(mailbox) => {
                     let pushed = mailbox.push_direct(run, now);
                     all.dropped += pushed.dropped;
-                    all.pressed |= pushed.pressed;
+                    all.pause = all.pause.max(pushed.pause);
                 }
                 None => run.for_each(drop),
             }
@@ -351,11 +366,24 @@ mod tests {
         mailbox.progressed(now);
         assert_eq!(push(10, now), Pushed::default());
         let most = MAILBOX_DIRECT_MESSAGES_MAX;
-        assert_eq!(push(most / 2, now), Pushed { dropped: 0, pressed: true });
-        assert!(!push(1, now + RECEIVER_STANDS_STILL).pressed, "nobody gives way to one that stands still");
+        assert_eq!(push(most / 2, now), Pushed { dropped: 0, pause: Some(PUBLISHER_GIVES_WAY_MAX) });
+        assert_eq!(
+            push(1, now + RECEIVER_STANDS_STILL).pause,
+            None,
+            "nobody gives way to one that stands still"
+        );
         assert!(push(most, now).dropped > 0);
         mailbox.take_direct();
         assert_eq!(push(1, now), Pushed::default());
+    }
+
+    #[test]
+    fn many_publishers_take_turns_and_one_with_a_single_message_is_spared() {
+        let (mut content, now) = (Content::default(), Duration::from_secs(10));
+        let pauses: Vec<u128> = (0..200).map(|_| content.pause_for(200, now).as_millis()).collect();
+        assert_eq!([pauses[0], pauses[9], pauses[49], pauses[199]], [2, 10, 50, 100]);
+        assert_eq!(content.pause_for(1, now), PUBLISHER_GIVES_WAY);
+        assert_eq!(content.pause_for(200, now + PUBLISHER_GIVES_WAY_MAX), PUBLISHER_GIVES_WAY);
     }
 
     #[test]

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::time::Duration;
 
 use parking_lot::RwLock;
 use quorate_node::Event;
@@ -127,17 +128,17 @@ impl Router {
         }
     }
 
-    /// Puts direct deliveries into the mailboxes of their connections. Whether their publisher should give way.
-    pub fn deliver_direct(&self, deliveries: &mut Vec<(ConnId, DirectDelivery)>) -> bool {
+    /// Puts direct deliveries into the mailboxes of their connections. How long their publisher should give way.
+    pub fn deliver_direct(&self, deliveries: &mut Vec<(ConnId, DirectDelivery)>) -> Option<Duration> {
         if deliveries.is_empty() {
-            return false;
+            return None;
         }
         self.metrics.deliveries_direct.add_len(deliveries.len());
         let pushed = self.mailboxes.deliver_direct(deliveries, self.clock.now());
         if pushed.dropped > 0 {
             self.metrics.dropped_mailbox.add(pushed.dropped);
         }
-        pushed.pressed
+        pushed.pause
     }
 
     /// The partitions that a message goes to by the routes of now.
