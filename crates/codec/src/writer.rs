@@ -4,7 +4,7 @@
 //! the content into a [`Count`] first, so there is one list of fields for both.
 //! Does not: know packets. Spec: MQTT 5, 1.5 and 2.2.2.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 
 use crate::encode::EncodeError;
 use crate::limits::VARINT_MAX;
@@ -140,12 +140,10 @@ pub(crate) trait Sink {
 }
 
 impl Sink for BytesMut {
+    // Unlike `put_slice` this is inlined, so a number needs no call of `memcpy`.
+    #[inline]
     fn put(&mut self, bytes: &[u8]) {
-        self.put_slice(bytes);
-    }
-
-    fn u8(&mut self, value: u8) {
-        self.put_u8(value);
+        self.extend_from_slice(bytes);
     }
 }
 

@@ -546,6 +546,7 @@ impl Connection {
 
     /// Gives empty buffers back. To be called before the connection waits.
     pub fn release_buffers(&mut self) {
+        self.outbound.release_buffer();
         if self.events.is_empty() {
             self.events = VecDeque::new();
         }

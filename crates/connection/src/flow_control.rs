@@ -5,10 +5,12 @@
 //! than its Receive Maximum [MQTT-3.3.4-9], and never two messages on one packet identifier [MQTT-2.2.1-4].
 //! Limits: 65,535 in flight each way.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::num::NonZeroU16;
 
 use quorate_codec::{PacketId, QoS};
+
+use crate::packet_id_map::PacketIdMap;
 
 /// Stands for one publish of QoS 1 or 2 of the client until it is acknowledged. Given back to
 /// [`Connection::acknowledge`](crate::Connection::acknowledge), in the order in which they were given out.
@@ -129,7 +131,7 @@ pub(crate) enum Awaits {
 #[derive(Debug)]
 pub(crate) struct Outbound {
     window: u16,
-    in_flight: BTreeMap<PacketId, Awaits>,
+    in_flight: PacketIdMap<Awaits>,
     unknown: u64,
 }
 
@@ -137,7 +139,7 @@ impl Outbound {
     /// A window of the client's Receive Maximum; absent means 65,535.
     pub(crate) fn new(receive_max: Option<NonZeroU16>) -> Self {
         let window = receive_max.map_or(u16::MAX, NonZeroU16::get);
-        Outbound { window, in_flight: BTreeMap::new(), unknown: 0 }
+        Outbound { window, in_flight: PacketIdMap::default(), unknown: 0 }
     }
 
     /// How many more may be sent.
@@ -147,7 +149,7 @@ impl Outbound {
 
     /// What the message with this packet identifier waits for; `None` when none is in flight.
     pub(crate) fn awaits(&self, packet_id: PacketId) -> Option<Awaits> {
-        self.in_flight.get(&packet_id).copied()
+        self.in_flight.get(packet_id)
     }
 
     /// A message goes out.
@@ -164,7 +166,11 @@ impl Outbound {
 
     /// A message is done.
     pub(crate) fn end(&mut self, packet_id: PacketId) {
-        self.in_flight.remove(&packet_id);
+        self.in_flight.remove(packet_id);
+    }
+
+    pub(crate) fn release_buffer(&mut self) {
+        self.in_flight.release_buffer();
     }
 
     /// An acknowledgement that acknowledges nothing.

@@ -16,6 +16,7 @@ mod handshake;
 mod keep_alive;
 pub mod limits;
 mod observer;
+mod packet_id_map;
 mod timer;
 mod topic_alias;
 mod traffic;
@@ -25,6 +26,7 @@ pub use config::Config;
 pub use connection::{Accept, AuthStep, Connection, Delivery, Event, NotSent, Reading};
 pub use flow_control::PublishToken;
 pub use observer::PacketRecord;
+pub use packet_id_map::PacketIdMap;
 pub use timer::Timer;
 pub use traffic::Traffic;
 

@@ -10,12 +10,11 @@
 //! OUTPUT_BYTES_MAX for a client that does not read. Spec: MQTT 5, 3.3.2.3.3, 4.3, 4.4, 4.9.
 
 use core::time::Duration;
-use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use quorate_codec::{PacketId, PublishQoS, QoS};
-use quorate_connection::{Delivery, NotSent};
+use quorate_connection::{Delivery, NotSent, PacketIdMap};
 use quorate_state::Message;
 use quorate_state::effect::DropReason;
 
@@ -93,8 +92,9 @@ impl Outgoing {
         if deferred.until().is_none() { deferred.pop() } else { self.pop_excess(config) }
     }
 
-    /// Gives back the room that prefetched messages had.
+    /// Gives back the room that prefetched and inflight messages had.
     pub(super) fn release_buffers(&mut self) {
+        self.packet_ids.in_use.release_buffer();
         if self.waiting.is_empty() {
             self.waiting = VecDeque::new();
         }
@@ -431,7 +431,7 @@ enum Holder {
 #[derive(Debug, Default)]
 struct PacketIds {
     last: u16,
-    in_use: BTreeMap<PacketId, Holder>,
+    in_use: PacketIdMap<Holder>,
     /// From the partition's identifiers to those in use.
     of_partition: BTreeMap<PacketId, PacketId>,
 }
@@ -442,8 +442,8 @@ impl PacketIds {
         for _ in 0..=self.in_use.len() {
             self.last = if self.last == u16::MAX { 1 } else { self.last + 1 };
             let packet_id = PacketId::new(self.last)?;
-            if let Entry::Vacant(free) = self.in_use.entry(packet_id) {
-                free.insert(holder);
+            if self.in_use.get(packet_id).is_none() {
+                self.in_use.insert(packet_id, holder);
                 if let Holder::Partition(named) = holder {
                     self.of_partition.insert(named, packet_id);
                 }
@@ -454,7 +454,7 @@ impl PacketIds {
     }
 
     fn holder(&self, packet_id: PacketId) -> Option<Holder> {
-        self.in_use.get(&packet_id).copied()
+        self.in_use.get(packet_id)
     }
 
     fn of_partition(&self, named: PacketId) -> Option<PacketId> {
@@ -463,7 +463,7 @@ impl PacketIds {
 
     /// Whose it was, if it was in use.
     fn release(&mut self, packet_id: PacketId) -> Option<Holder> {
-        let holder = self.in_use.remove(&packet_id)?;
+        let holder = self.in_use.remove(packet_id)?;
         if let Holder::Partition(named) = holder {
             self.of_partition.remove(&named);
         }
