@@ -218,12 +218,12 @@ fn check_share(shared: &str) -> Result<&str, TopicError> {
 
 /// Checks the places of the wildcards.
 fn check_filter(filter: &str) -> Result<(), TopicError> {
-    let mut levels = filter.split('/').peekable();
+    let mut levels = filter.as_bytes().split(|byte| *byte == b'/').peekable();
     while let Some(level) = levels.next() {
-        let wildcard = level.contains(['+', '#']);
+        let wildcard = level.iter().any(|byte| matches!(byte, b'+' | b'#'));
         let last = levels.peek().is_none();
         // [MQTT-4.7.1-1], [MQTT-4.7.1-2]
-        if wildcard && level != "+" && !(level == "#" && last) {
+        if wildcard && level != b"+" && !(level == b"#" && last) {
             return Err(TopicError::WildcardPlace);
         }
     }

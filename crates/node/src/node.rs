@@ -19,6 +19,7 @@ mod flows;
 mod fresh_lease;
 mod leadership;
 mod lease;
+mod lingering;
 mod listing;
 mod local_routes;
 mod losses;

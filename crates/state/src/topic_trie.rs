@@ -24,7 +24,7 @@ pub struct TopicTrie<V> {
     nodes: Slab<Node>,
     values: Slab<V>,
     levels: Levels,
-    /// Child of (node, level). Point lookups only.
+    /// Child of (node, level), unless it is that node's `only`. Point lookups only.
     edges: HashMap<u64, u32, NumberState>,
 }
 
@@ -247,7 +247,13 @@ impl<V> TopicTrie<V> {
         }
         let level = self.levels.acquire(level);
         let new = self.nodes.insert(Node::new(parent, level));
-        self.edges.insert(edge(parent, level), new);
+        let Node { children, only, .. } = *self.node(parent);
+        if only != NONE {
+            self.edges.insert(edge(parent, self.node(only).level), only);
+        }
+        if children > 0 {
+            self.edges.insert(edge(parent, level), new);
+        }
         let parent = self.nodes.at_mut(parent);
         parent.only = if parent.children == 0 { new } else { NONE };
         parent.children += 1;
@@ -267,8 +273,9 @@ impl<V> TopicTrie<V> {
                 parent.plus = NONE;
             } else {
                 parent.children -= 1;
-                parent.only = NONE;
-                self.edges.remove(&edge(node.parent, node.level));
+                if std::mem::replace(&mut parent.only, NONE) == NONE {
+                    self.edges.remove(&edge(node.parent, node.level));
+                }
                 self.levels.release(node.level);
             }
             at = node.parent;

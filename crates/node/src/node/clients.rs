@@ -537,7 +537,7 @@ impl Node {
         } else {
             self.client(conn, ClientEvent::Ended);
         }
-        self.leave_local_routes(connection.filters);
+        self.leave_local_routes(conn, connection.client, connection.filters);
         self.retained.connection_closed(conn);
         self.connections.subscribes.connection_closed(conn);
         if let Some(pending) = &connection.pending {

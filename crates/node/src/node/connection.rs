@@ -8,7 +8,7 @@
 
 use core::time::Duration;
 use std::collections::HashMap; // lookup only
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_codec::{PacketId, ReasonCode, TopicFilter};
 use quorate_state::command::{RouteTarget, SessionExpiry, SubscribeFilter};
@@ -16,6 +16,7 @@ use quorate_state::limits::PREFETCH_MAX;
 use quorate_state::{ConnId, DeliverySeq, Epoch, GroupId, NodeId, Owner, SessionId, ShareVersion, StreamSeq};
 
 use super::barrier::Announcement;
+use super::lingering::Lingering;
 use super::parts::Parts;
 use super::shares::Joining;
 use super::subscribes::Subscribes;
@@ -136,8 +137,7 @@ pub(super) struct Connections {
     /// Boxed: ascending keys leave the nodes of the tree half empty.
     pub(super) all: BTreeMap<ConnId, Box<Connection>>,
     pub(super) routes: HashMap<(TopicFilter, RouteTarget), LocalRoute>,
-    /// Filters of closed connections that still count for their routes of QoS 0, each until when. Oldest first.
-    pub(super) lingering: VecDeque<(Duration, TopicFilter)>,
+    pub(super) lingering: Lingering,
     pub(super) subscribes: Subscribes,
     /// What partitions said of the first filters of a packet with many.
     pub(super) parts: Parts,
@@ -187,7 +187,7 @@ impl Connections {
         }
         self.awaited.clear();
         self.routes.clear();
-        self.lingering.clear();
+        self.lingering = Lingering::default();
         self.subscribes = Subscribes::default();
         self.parts.clear();
         self.joining.clear();

@@ -43,7 +43,13 @@ impl Node {
         let route =
             |resumed: &SubscribeFilter| (resumed.filter.clone(), target_of(self.id, connection, resumed));
         let mut filters: BTreeMap<TopicFilter, RouteTarget> = subscriptions.iter().map(route).collect();
-        for (filter, target) in &filters {
+        let qos0 = RouteTarget::NodeQos0(self.id);
+        let may_linger = filters.iter().filter(|(_, target)| **target == qos0).map(|(filter, _)| filter);
+        // What it claims is counted already.
+        for filter in self.connections.lingering.claim(connection.client, may_linger) {
+            self.count_local_route(filter.clone(), qos0);
+        }
+        for (filter, target) in filters.iter().filter(|(_, target)| **target != qos0) {
             self.count_local_route(filter.clone(), *target);
         }
         if let Some(connection) = self.connections.all.get_mut(&conn) {
@@ -64,22 +70,27 @@ impl Node {
 
     /// A connection has closed. The routes of its durable subscriptions stay for a while, so that a client which comes back with
     /// thousands of filters writes none of them to control's log.
-    pub(super) fn leave_local_routes(&mut self, filters: BTreeMap<TopicFilter, RouteTarget>) {
+    pub(super) fn leave_local_routes(
+        &mut self,
+        conn: ConnId,
+        client: u64,
+        filters: BTreeMap<TopicFilter, RouteTarget>,
+    ) {
+        let room = ROUTES_LINGERING_MAX.saturating_sub(self.connections.lingering.len());
+        let mut staying = Vec::new();
         for (filter, target) in filters {
-            let lingering = &mut self.connections.lingering;
-            if target == RouteTarget::NodeQos0(self.id) && lingering.len() < ROUTES_LINGERING_MAX {
-                lingering.push_back((self.now + ROUTE_LINGER, filter));
+            if target == RouteTarget::NodeQos0(self.id) && staying.len() < room {
+                staying.push(filter);
             } else {
                 self.drop_local_route(filter, target);
             }
         }
+        self.connections.lingering.push((self.now + ROUTE_LINGER, conn), client, staying);
     }
 
     pub(super) fn tick_local_routes(&mut self, now: Duration) {
         for _ in 0..ROUTES_ENDED_PER_TICK_MAX {
-            let lingering = &mut self.connections.lingering;
-            let is_due = lingering.front().is_some_and(|(until, _)| *until <= now);
-            let Some((_, filter)) = is_due.then(|| lingering.pop_front()).flatten() else { return };
+            let Some(filter) = self.connections.lingering.pop_due(now) else { return };
             self.drop_local_route(filter, RouteTarget::NodeQos0(self.id));
         }
     }
