@@ -129,8 +129,9 @@ impl Node {
         let stream_id = self.stream_id();
         let targets: Vec<(GroupId, NodeId)> = self
             .streams
-            .keys()
-            .filter_map(|group| self.stream_leader(*group).map(|leader| (*group, leader)))
+            .iter()
+            .filter(|(_, stream)| stream.holds_commands())
+            .filter_map(|(group, _)| self.stream_leader(*group).map(|leader| (*group, leader)))
             .collect();
         for (group, leader) in targets {
             while let Some(piece) =

@@ -14,6 +14,7 @@ use crate::limits::TLS_LOOK_EVERY;
 use crate::net::listener_tls::{Stamp, stamp};
 use crate::net::peer::Links;
 use crate::net::tls::{PeerTls, TlsError};
+use crate::process::clock::until_beat;
 use crate::status::diagnostics::Diagnostics;
 use crate::status::events::NodeEvent;
 use crate::status::metrics::Metrics;
@@ -106,7 +107,7 @@ pub async fn watch(
     diagnostics: Arc<Diagnostics>,
 ) {
     loop {
-        tokio::time::sleep(TLS_LOOK_EVERY).await;
+        tokio::time::sleep(until_beat(TLS_LOOK_EVERY)).await;
         let (files, counters) = (certificates.clone(), metrics.clone());
         let news = tokio::task::spawn_blocking(move || files.look(&counters)).await.ok().flatten();
         match news {

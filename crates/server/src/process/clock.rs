@@ -3,6 +3,7 @@
 //!
 //! Owns: the start.
 
+use std::sync::LazyLock;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use quorate_node::consensus::time::WallTime;
@@ -34,6 +35,13 @@ impl Clock {
         // Far beyond any timer when the sum does not fit.
         self.0.checked_add(time).unwrap_or_else(|| self.0 + Duration::from_secs(365 * 24 * 3600))
     }
+}
+
+/// Time until the next multiple of `period`. Tasks that look at something regularly wait this long, and so wake an idle process together.
+pub fn until_beat(period: Duration) -> Duration {
+    static ORIGIN: LazyLock<Clock> = LazyLock::new(Clock::start);
+    let past = u64::try_from(ORIGIN.now().as_nanos() % period.as_nanos()).unwrap_or(0);
+    period - Duration::from_nanos(past)
 }
 
 /// Unix milliseconds, for people: nothing is decided by it.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use crate::admin::guard::Rules;
 use crate::limits::CONFIG_LOOK_EVERY;
 use crate::net::listener_tls::{Stamp, stamp};
+use crate::process::clock::until_beat;
 use crate::status::diagnostics::Diagnostics;
 use crate::status::metrics::Metrics;
 
@@ -28,7 +29,7 @@ fn fault(file: &Path) -> Option<String> {
 pub async fn watch(file: Arc<Path>, metrics: Arc<Metrics>, diagnostics: Arc<Diagnostics>) {
     let mut seen: Option<Stamp> = stamp(&file);
     loop {
-        tokio::time::sleep(CONFIG_LOOK_EVERY).await;
+        tokio::time::sleep(until_beat(CONFIG_LOOK_EVERY)).await;
         let now = stamp(&file);
         let is_wrong = diagnostics.configuration_fault.lock().is_some();
         if now == seen && !is_wrong {

@@ -13,6 +13,7 @@ use tokio::time::timeout;
 
 use crate::inbox::question::{Question, ask_own};
 use crate::limits::{ADMISSION_LOOK_EVERY, ADMISSION_START_WAIT};
+use crate::process::clock::until_beat;
 use crate::watch::health::Health;
 use crate::watch::token_secrets;
 
@@ -34,7 +35,7 @@ pub async fn watch(health: Arc<Health>) {
         }
         health.admission.set(health.shut());
         // Either way it is time to look again.
-        let _ = timeout(ADMISSION_LOOK_EVERY, departure.changed()).await;
+        let _ = timeout(until_beat(ADMISSION_LOOK_EVERY), departure.changed()).await;
     }
 }
 

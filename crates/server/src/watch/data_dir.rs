@@ -15,6 +15,7 @@ use quorate_storage::identity::DirectoryLock;
 
 use crate::disk::data_dir::{BODIES, CHECKPOINTS, LOG};
 use crate::limits::LOOK_EVERY;
+use crate::process::clock::until_beat;
 use crate::process::exit::{ExitCode, WAS_REMOVED, stop_now};
 
 /// The data folder of a running node.
@@ -44,7 +45,7 @@ impl FolderWatch {
 /// Looks every second, until the task is dropped.
 pub async fn run(watch: FolderWatch) {
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(until_beat(LOOK_EVERY)).await;
         let look = watch.clone();
         if let Ok(Some(loss)) = tokio::task::spawn_blocking(move || look.loss()).await {
             let path = watch.path.display();

@@ -11,6 +11,7 @@ use quorate_storage::Disk;
 
 use crate::disk::disk_full::DiskReserve;
 use crate::limits::{DISK_KEPT_BYTES, LOOK_EVERY};
+use crate::process::clock::until_beat;
 use crate::status::events::NodeEvent;
 use crate::status::metrics::process::open_files_max;
 use crate::watch::context::WatchContext;
@@ -37,7 +38,7 @@ pub async fn watch(context: Arc<WatchContext>, disk: Arc<dyn Disk>, reserve: Arc
             context.resources.headroom.note_files(files_max);
             tell(&context, before, free_bytes);
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(until_beat(LOOK_EVERY)).await;
     }
 }
 

@@ -26,6 +26,7 @@ use crate::access::wall_time;
 use crate::inbox::operations::OperationError;
 use crate::inbox::question::look;
 use crate::limits::LOOK_EVERY;
+use crate::process::clock::until_beat;
 use crate::watch::context::WatchContext;
 use crate::watch::key_sets::fetch::{FetchError, fetch};
 
@@ -81,7 +82,7 @@ pub async fn watch(context: Arc<WatchContext>) {
         let failing = attempts.values().filter(|attempt| attempt.failure.is_some()).count();
         context.metrics.access.jwks_fetches_failing.set(failing.try_into().unwrap_or_default());
         // Either way it is time to look again.
-        let _ = timeout(LOOK_EVERY, changed.changed()).await;
+        let _ = timeout(until_beat(LOOK_EVERY), changed.changed()).await;
     }
 }
 

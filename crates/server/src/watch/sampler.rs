@@ -13,6 +13,7 @@ use quorate_api::Readiness;
 use crate::inbox::question::{Question, ask_own};
 use crate::inquiry::disconnects::find_rival;
 use crate::limits::{BULK_EVENTS_EVERY, DISK_SLOW, LOOK_EVERY};
+use crate::process::clock::until_beat;
 use crate::process::logging::LogLevel;
 use crate::status::events::NodeEvent;
 use crate::status::history::Sample;
@@ -57,7 +58,7 @@ pub async fn run(context: Arc<WatchContext>, log: Arc<LogLevel>) {
         context.diagnostics.client_log.look(now);
         tell_contests(&context, now).await;
         before.look(&context, &readiness, now);
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(until_beat(LOOK_EVERY)).await;
     }
 }
 

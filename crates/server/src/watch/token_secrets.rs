@@ -17,6 +17,7 @@ use crate::access::wall_time;
 use crate::inquiry::context::ask_peer;
 use crate::inquiry::message::{Answer, Inquiry};
 use crate::limits::LOOK_EVERY;
+use crate::process::clock::until_beat;
 use crate::watch::context::WatchContext;
 
 /// The name of the readiness clause.
@@ -39,7 +40,7 @@ pub async fn watch(context: Arc<WatchContext>) {
             before = missing;
         }
         // Either way it is time to look again.
-        let _ = timeout(LOOK_EVERY, changed.changed()).await;
+        let _ = timeout(until_beat(LOOK_EVERY), changed.changed()).await;
     }
 }
 
