@@ -45,6 +45,38 @@ fn real_disk_keeps_the_contract() {
 }
 
 #[test]
+fn append_that_enters_a_page_writes_all_of_it_and_no_more() {
+    let path = std::env::temp_dir().join(format!("quorate-append-{}", std::process::id()));
+    let file = OsDisk::new(&path).unwrap().create("a", 0).unwrap();
+    // Where it begins, where it ends, and where the zeros behind it end.
+    for (start, end, padded) in
+        [(0, 8, 4096), (8, 16, 16), (8, 4096, 4096), (4090, 4097, 8192), (8, 9000, 12_288)]
+    {
+        let mut expected = vec![9; 3 * PAGE_BYTES];
+        file.write_at(0, &expected).unwrap();
+        file.append_at(start as u64, &vec![1; end - start]).unwrap();
+        expected[start..end].fill(1);
+        expected[end..padded].fill(0);
+        assert!(read_up_to(file.as_ref(), 0, 4 * PAGE_BYTES).unwrap() == expected, "{start}..{end}");
+    }
+    std::fs::remove_dir_all(path).unwrap();
+}
+
+#[test]
+fn files_that_are_filled_in_steps_or_only_allocated_read_as_zeros() {
+    let path = std::env::temp_dir().join(format!("quorate-zeros-{}", std::process::id()));
+    let (disk, length) = (OsDisk::new(&path).unwrap(), (8 << 20) + 5);
+    disk.create("filled", length as u64).unwrap();
+    disk.create("allocated", 0).unwrap().write_at(0, b"earlier").unwrap();
+    disk.allocate("allocated", length as u64).unwrap();
+    for name in ["filled", "allocated"] {
+        let file = disk.open(name).unwrap();
+        assert!(read_up_to(file.as_ref(), 0, length + 1).unwrap() == vec![0; length], "{name}");
+    }
+    std::fs::remove_dir_all(path).unwrap();
+}
+
+#[test]
 fn faulty_disk_without_faults_keeps_the_contract() {
     check_contract(&FaultyDisk::new(Arc::new(MemoryDisk::new()), 1));
 }
