@@ -14,7 +14,7 @@ use quorate_node::consensus::log::{LogSource, StoredEntry};
 use quorate_node::consensus::time::{ClockOrigin, WallTime};
 use quorate_node::edge::ClientRequest;
 use quorate_node::lease_requests::Waiters;
-use quorate_node::limits::{LEASE, LEASE_WAIT, TICK};
+use quorate_node::limits::{LEASE, TICK};
 use quorate_node::node::MemoryShares;
 use quorate_node::{Event as NodeEvent, LeaseRequests, Node, NodeConfig, Position, RestoredGroup, Routing};
 use quorate_state::command::NodeRecord;
@@ -86,8 +86,8 @@ pub(super) struct Host {
     frozen_since: Option<Duration>,
     /// For how long it has done so in all.
     stood_still: Duration,
-    /// What its clock showed when it went on the last time, after having stood still for longer than a lease.
-    woke_at: Option<Duration>,
+    /// Each time that it did: what its clock showed, and for how long.
+    standstills: Vec<(Duration, Duration)>,
     /// How far its wall clock is wrong, in milliseconds.
     pub(super) wall_error_ms: i64,
     pub(super) sync_max: Duration,
@@ -274,7 +274,7 @@ impl Host {
             clock_offset: random.millis(0, 100_000),
             frozen_since: None,
             stood_still: Duration::ZERO,
-            woke_at: None,
+            standstills: Vec::new(),
             wall_error_ms: 0,
             sync_max: features.sync_max,
         }
@@ -297,12 +297,14 @@ impl Host {
         let Some(since) = self.frozen_since.take() else { return };
         let stood = now.saturating_sub(since);
         self.stood_still += stood;
-        self.woke_at = (stood > LEASE_WAIT).then(|| self.clock(now));
+        self.standstills.push((self.clock(now), stood));
     }
 
-    /// Whether a lease that its clock takes for good ended while it stood still.
+    /// Whether a lease that its clock takes for good has ended, counting the time that it stood still since the request.
     pub(super) fn outlived(&self, lease_until: Duration, shown: Duration) -> bool {
-        shown < lease_until && self.woke_at.is_some_and(|woke| lease_until < woke + LEASE)
+        let since_request = self.standstills.iter().filter(|(at, _)| lease_until < *at + LEASE);
+        let uncounted: Duration = since_request.map(|(_, stood)| *stood).sum();
+        shown < lease_until && lease_until <= shown + uncounted
     }
 
     /// What this host's wall clock shows.
