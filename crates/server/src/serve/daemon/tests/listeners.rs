@@ -418,7 +418,10 @@ fn limits_of_an_address_hold_for_the_one_in_the_proxy_header() {
     let from = |last: u8| format!("PROXY TCP4 192.0.2.{last} 10.0.0.1 4660 1883\r\n").into_bytes();
     let silent = dial(&node, 0, &from(7));
     wait_for("a second one to be refused", || is_closed(dial(&node, 0, &from(7))));
-    assert!(metric(&node, "quorate_connections_refused_total{reason=\"handshakes_per_address_max\"}") > 0);
+    // The socket closes first.
+    wait_for("the refusal to be counted", || {
+        metric(&node, "quorate_connections_refused_total{reason=\"handshakes_per_address_max\"}") > 0
+    });
     assert!(connects(dial(&node, 0, &from(8))), "others are not concerned");
     drop(silent);
     wait_for("the place to be given back", || connects(dial(&node, 0, &from(7))));
