@@ -29,9 +29,6 @@ use crate::recovery::{self, OpenError, Recovery};
 use crate::segment::{segment_name, spare_name};
 use crate::{Group, HardState, Index, Term};
 
-// Segments are multiples of their header, so the page in which an append ends is within the file.
-const _: () = assert!(SEGMENT_HEADER_BYTES.is_multiple_of(PAGE_BYTES));
-
 /// How a log is laid out.
 #[derive(Clone, Debug)]
 pub struct LogOptions {
@@ -461,7 +458,12 @@ impl Log {
             self.copy.push(&Row::of(&header, buffer.get(at..).unwrap_or_default(), offset));
             self.stamp.sequence += 1;
         }
-        let result = self.head.file.append_at(start, &buffer);
+        // A segment made of a truncated spare may end within a page, and must not grow.
+        let result = if (start + bytes).next_multiple_of(PAGE_BYTES as u64) <= self.head.length {
+            self.head.file.append_at(start, &buffer)
+        } else {
+            self.head.file.write_at(start, &buffer)
+        };
         assert!(buffer.len() as u64 == bytes, "the sum of the records is the length of the batch");
         buffer.shrink_to(WRITE_BUFFER_BYTES_KEPT);
         self.buffer = buffer;
