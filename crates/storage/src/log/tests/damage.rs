@@ -113,6 +113,22 @@ fn segment_that_was_cut_short_or_zeroed_is_known_and_written_again() {
 /// A hole would want room when it is written to, and a write into a segment does not expect that there is none.
 #[cfg(unix)]
 #[test]
+fn segment_that_ends_within_a_page_does_not_grow() {
+    let root = std::env::temp_dir().join(format!("quorate-odd-spare-{}", std::process::id()));
+    let disk = Arc::new(OsDisk::new(&root).unwrap());
+    drop(Log::open(disk.clone(), options()).unwrap());
+    let length = options().segment_bytes + 3000;
+    disk.create(&format!("log/{}", spare_name(9)), length).unwrap();
+    let (mut log, _) = Log::open(disk.clone(), options()).unwrap();
+    append_entries(&mut log, 1, 1, 100);
+    drop(log);
+    assert_eq!(std::fs::metadata(root.join(segment_path(2))).unwrap().len(), length);
+    let (log, _) = Log::open(disk, options()).unwrap();
+    assert_eq!(log.reader().last_index(1), 100);
+    std::fs::remove_dir_all(root).unwrap();
+}
+
+#[test]
 fn segment_that_was_cut_short_has_its_room_again() {
     use std::os::unix::fs::MetadataExt;
 
