@@ -6,7 +6,7 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use crate::limits::FRAME_BYTES_MAX;
+use crate::limits::{FRAME_BYTES_MAX, PEER_READ_AHEAD_BYTES_MAX, PEER_READ_BYTES};
 
 /// Version of frames with kinds of the shell.
 pub const FRAME_VERSION: u8 = 1;
@@ -167,8 +167,20 @@ pub fn take(input: &mut BytesMut, bytes_max: usize) -> Result<Option<Frame>, Fra
     Ok(Some(Frame { kind, payload }))
 }
 
+/// Makes room for the next read of a link. Frames share the buffer, so more room means a new one and a copy of what has come: the old
+/// one is used up first, and a large frame gets all of its room at once.
+pub fn make_room(input: &mut BytesMut) {
+    if input.is_empty() && input.try_reclaim(PEER_READ_BYTES) {
+        return;
+    }
+    let missing = missing(input).min(PEER_READ_AHEAD_BYTES_MAX);
+    if input.capacity() - input.len() < missing.max(1) {
+        input.reserve(missing + PEER_READ_BYTES);
+    }
+}
+
 /// Bytes that the frame at the front of `input` still lacks; 0 while its length has not come.
-pub fn missing(input: &[u8]) -> usize {
+fn missing(input: &[u8]) -> usize {
     let Some((head, rest)) = input.split_first_chunk::<LENGTH_BYTES>() else { return 0 };
     (u32::from_le_bytes(*head) as usize).saturating_sub(rest.len())
 }
@@ -188,6 +200,33 @@ pub fn cut(frames: &mut BytesMut, bytes: usize) -> BytesMut {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// How often the buffer is replaced while such frames come in such reads, and are all kept.
+    fn new_buffers(frames: usize, payload_bytes: usize, read_bytes: usize) -> usize {
+        let mut wire = BytesMut::new();
+        for _ in 0..frames {
+            assert!(append(&mut wire, FrameKind::SnapshotChunk, |out| out.put_bytes(7, payload_bytes)));
+        }
+        let (mut input, mut kept, mut buffers) = (BytesMut::new(), Vec::new(), 0);
+        while !wire.is_empty() {
+            let before = input.capacity();
+            make_room(&mut input);
+            buffers += usize::from(input.capacity() != before);
+            let count = read_bytes.min(wire.len()).min(input.capacity() - input.len());
+            assert!(count > 0, "a read without room looks like the end of the link");
+            input.put_slice(&wire.split_to(count));
+            kept.extend(std::iter::from_fn(|| take(&mut input, FRAME_BYTES_MAX).unwrap()));
+        }
+        assert_eq!(kept.len(), frames);
+        buffers
+    }
+
+    #[test]
+    fn small_frames_use_a_buffer_up_and_a_large_one_moves_once() {
+        assert_eq!(new_buffers(2 * PEER_READ_BYTES / 128, 122, 128), 2);
+        assert_eq!(new_buffers(1, 1 << 20, 16 << 10), 2);
+        assert!(new_buffers(1, 4 * PEER_READ_AHEAD_BYTES_MAX, 16 << 10) <= 5);
+    }
 
     #[test]
     fn frames_survive_any_cut() {

@@ -33,8 +33,8 @@ use tokio_rustls::TlsStream;
 
 use crate::limits::{
     ACCEPT_PAUSE, ADDRESS_BYTES_MAX, FRAME_BYTES_MAX, HELLO_BYTES_MAX, PEER_BACKOFF_MAX, PEER_BACKOFF_MIN,
-    PEER_HANDSHAKE_TIMEOUT, PEER_HANDSHAKES_MAX, PEER_IDLE_MAX, PEER_KEEP_ALIVE, PEER_READ_AHEAD_BYTES_MAX,
-    PEER_READ_BYTES, PEER_SILENT_PROBE, PEER_WRITE_BYTES,
+    PEER_HANDSHAKE_TIMEOUT, PEER_HANDSHAKES_MAX, PEER_IDLE_MAX, PEER_KEEP_ALIVE, PEER_SILENT_PROBE,
+    PEER_WRITE_BYTES,
 };
 use crate::net::frame::{self, Frame, FrameError, FrameKind};
 use crate::net::hello::{Fingerprint, Hello, HelloError, LinkKind};
@@ -906,9 +906,7 @@ impl Incoming<'_> {
     pub async fn frames(&mut self) -> Result<Vec<Frame>, PeerError> {
         loop {
             if self.drained {
-                // Room for all of a large frame at once: each time that the buffer grows, what has come is copied.
-                self.input
-                    .reserve(PEER_READ_BYTES.max(frame::missing(&self.input).min(PEER_READ_AHEAD_BYTES_MAX)));
+                frame::make_room(&mut self.input);
                 let read = timeout(PEER_IDLE_MAX, self.reader.read_buf(&mut self.input)).await;
                 if read.map_err(|_| PeerError::Timeout)?? == 0 {
                     return Err(PeerError::Closed);
