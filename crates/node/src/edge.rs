@@ -207,7 +207,7 @@ pub enum ClientEvent {
         /// Session expiry in force.
         expiry: SessionExpiry,
         /// The subscriptions of a resumed session.
-        subscriptions: Vec<SubscribeFilter>,
+        subscriptions: Arc<[SubscribeFilter]>,
         /// Set if its messages come with their positions.
         lineage: Option<Box<Lineage>>,
     },
@@ -362,7 +362,7 @@ pub enum LocalChange {
     /// As `Add`, for all subscriptions of a resumed session. They are in order, which saves a search for each.
     AddAll {
         /// The subscriptions.
-        subscriptions: Vec<SubscribeFilter>,
+        subscriptions: Arc<[SubscribeFilter]>,
         /// Hash of the client identifier, for No Local.
         client: u64,
         /// Whether the session is durable.

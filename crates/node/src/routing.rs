@@ -182,10 +182,11 @@ impl Routing {
                 true
             }
             LocalChange::AddAll { subscriptions, client, durable } => {
-                for subscription in &subscriptions {
+                for subscription in subscriptions.iter() {
                     self.add_local(conn, subscription, client, durable);
                 }
-                let mut filters = subscriptions.into_iter().map(|subscription| subscription.filter).collect();
+                let mut filters =
+                    subscriptions.iter().map(|subscription| subscription.filter.clone()).collect();
                 self.filters.entry(conn).or_default().append(&mut filters);
                 true
             }

@@ -3,6 +3,8 @@
 //! Owns: what can come out of a group. Does not: carry it out.
 //! Invariants: the effects of an entry, and their order, are the same on every replica.
 
+use std::sync::Arc;
+
 use quorate_codec::{PacketId, QoS, ReasonCode, Text};
 
 use crate::command::{SessionExpiry, SubscribeFilter};
@@ -182,7 +184,7 @@ pub enum Reply {
         /// all must be closed before CONNACK. At most `DISPLACED_MAX` + 1.
         previous: Vec<Owner>,
         /// Subscriptions of a resumed session, for the owner's direct deliveries.
-        subscriptions: Vec<SubscribeFilter>,
+        subscriptions: Arc<[SubscribeFilter]>,
         /// Delivery sequence of the first message that will come on this connection.
         next_delivery: DeliverySeq,
         /// Session expiry in force (capped by the server's limit).

@@ -124,7 +124,9 @@ impl Reply {
     /// # Errors
     /// When the bytes are not exactly one reply.
     pub fn decode(data: &Bytes) -> Result<Self, DecodeError> {
-        let mut reader = Reader::new(data);
+        // One copy for all filters of a session: they must not keep a link's buffer in memory.
+        let data = Bytes::copy_from_slice(data);
+        let mut reader = Reader::new(&data);
         let reply = Self::read(&mut reader)?;
         reader.done()?;
         Ok(reply)
@@ -204,7 +206,9 @@ impl Reply {
         let mut subscriptions = Vec::new();
         for _ in 0..reader.length()? {
             let SubscribeFilter { filter, options, identifier } = subscribe_filter(reader)?;
-            subscriptions.push(SubscribeFilter { filter: filter.copied(), options, identifier });
+            // The name of a share group may outlive the connection of its first member.
+            let filter = if filter.is_shared() { filter.copied() } else { filter };
+            subscriptions.push(SubscribeFilter { filter, options, identifier });
         }
         let version = ShareVersion(reader.u64()?);
         Ok(Self::Connected {
@@ -212,7 +216,7 @@ impl Reply {
             epoch,
             session_present,
             previous,
-            subscriptions,
+            subscriptions: subscriptions.into(),
             next_delivery,
             expiry,
             version,

@@ -240,7 +240,7 @@ fn replies() -> Vec<Reply> {
         epoch: Epoch(12),
         session_present: true,
         previous,
-        subscriptions: subscribe_filters(),
+        subscriptions: subscribe_filters().into(),
         next_delivery: DeliverySeq(1),
         expiry: SessionExpiry::After(3600),
         version: ShareVersion(3),

@@ -6,6 +6,7 @@
 //! Limits: CLIENT_ID_BYTES_MAX, `ClientConfig::session_expiry_max_s`. Spec: MQTT 5, 3.1 and 3.2.
 
 use core::time::Duration;
+use std::sync::Arc;
 
 use quorate_access::Mode;
 use quorate_codec::{Connect, ProtocolVersion, ReasonCode, Text};
@@ -164,7 +165,7 @@ impl Client {
         session_present: &Durable<bool>,
         (session, lineage): (DurableSession, Option<Box<Lineage>>),
         expiry: SessionExpiry,
-        subscriptions: Vec<SubscribeFilter>,
+        subscriptions: Arc<[SubscribeFilter]>,
         out: &mut ClientOutput,
         now: Duration,
     ) {

@@ -12,6 +12,7 @@
 
 use core::time::Duration;
 use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
 
 use quorate_codec::{PacketId, QoS, ReasonCode, Subscribe, TopicFilter, Unsubscribe};
 use quorate_state::command::SubscribeFilter;
@@ -140,7 +141,7 @@ impl Client {
     /// The session has these subscriptions from before.
     pub(super) fn resume_subscriptions(
         &mut self,
-        subscriptions: Vec<SubscribeFilter>,
+        subscriptions: Arc<[SubscribeFilter]>,
         out: &mut ClientOutput,
     ) {
         // They come in order, so the set is built without a search for each.

@@ -285,7 +285,7 @@ fn connected(present: bool, expiry: SessionExpiry, subscriptions: Vec<SubscribeF
         session: SessionId(1),
         epoch: Epoch(1),
         expiry,
-        subscriptions,
+        subscriptions: subscriptions.into(),
         lineage: None,
     }
 }

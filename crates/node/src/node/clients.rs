@@ -483,7 +483,7 @@ impl Node {
         conn: ConnId,
         session_present: Durable<bool>,
         expiry: SessionExpiry,
-        subscriptions: Vec<SubscribeFilter>,
+        subscriptions: Arc<[SubscribeFilter]>,
         version: ShareVersion,
     ) {
         let Some(connection) = self.connections.all.get_mut(&conn) else { return };

@@ -9,6 +9,7 @@
 use core::time::Duration;
 use std::collections::HashMap; // lookup only
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use quorate_codec::{PacketId, ReasonCode, TopicFilter};
 use quorate_state::command::{RouteTarget, SessionExpiry, SubscribeFilter};
@@ -41,7 +42,7 @@ pub(super) struct Pending {
     pub(super) wills: Option<AwaitedWills>,
     pub(super) session_present: Durable<bool>,
     pub(super) expiry: SessionExpiry,
-    pub(super) subscriptions: Vec<SubscribeFilter>,
+    pub(super) subscriptions: Arc<[SubscribeFilter]>,
     /// For the joins of the shared ones among them.
     pub(super) version: ShareVersion,
 }

@@ -101,8 +101,10 @@ impl Node {
             known.count += 1;
             return known.seq;
         }
-        let seq = self.push(CONTROL, &Command::RouteAdd { filter: route.0.clone(), target }, Op::Quiet);
-        self.connections.routes.insert(route, LocalRoute { count: 1, seq });
+        // The route may outlive the connection, whose filters share their storage.
+        let kept = (route.0.copied(), target);
+        let seq = self.push(CONTROL, &Command::RouteAdd { filter: route.0, target }, Op::Quiet);
+        self.connections.routes.insert(kept, LocalRoute { count: 1, seq });
         seq
     }
 
