@@ -709,8 +709,8 @@ impl Node {
                 self.retained_asked(from, group, query, Wanted::Batch { filters, after, room });
             }
             PeerMessage::RetainedFound { query, found } => self.retained_found(query, found, now),
-            PeerMessage::RetainedBoundQuery { group, query, filters } => {
-                self.retained_asked(from, group, query, Wanted::Bound(filters));
+            PeerMessage::RetainedBoundQuery { group, query, filters, confirms } => {
+                self.bound_asked((from, query), group, filters, confirms);
             }
             PeerMessage::RetainedBound { query, index } => self.retained_bound(query, index),
             PeerMessage::RetainedPage { query, messages, next } => {

@@ -134,6 +134,8 @@ pub enum PeerMessage {
         query: u64,
         /// If there are any, and nothing is retained for them, the answer is position 0. Not before level 3.
         filters: Vec<TopicFilter>,
+        /// The sender's term in the partition, if it votes there. It travels only with filters.
+        confirms: Option<u64>,
     },
     /// Everything acknowledged before the question is at or before this position.
     RetainedBound {
@@ -398,13 +400,14 @@ impl PeerMessage {
                 out.put_u8(12);
                 out.put_u64_le(index.0);
             }
-            PeerMessage::RetainedBoundQuery { group, query, filters } => {
+            PeerMessage::RetainedBoundQuery { group, query, filters, confirms } => {
                 out.put_u8(if filters.is_empty() { 18 } else { 31 });
                 out.put_u32_le(group.0);
                 out.put_u64_le(*query);
                 if !filters.is_empty() {
                     put_count(out, filters.len());
                     filters.iter().for_each(|filter| put_bytes(out, filter.as_str().as_bytes()));
+                    out.put_u64_le(confirms.unwrap_or(0));
                 }
             }
             PeerMessage::RetainedBound { query, index } => {
@@ -588,6 +591,7 @@ impl PeerMessage {
                 group: GroupId(reader.u32("group")?),
                 query: reader.u64("query")?,
                 filters: if kind == 31 { read_bound_filters(&mut reader)? } else { Vec::new() },
+                confirms: if kind == 31 { Some(reader.u64("term")?).filter(|term| *term > 0) } else { None },
             },
             19 => PeerMessage::RetainedBound {
                 query: reader.u64("query")?,

@@ -137,7 +137,7 @@ fn frames() -> Vec<PeerMessage> {
         PeerMessage::LeaseGrant { incarnation, number: RequestNumber(1234) },
         PeerMessage::ControlApplied(LogIndex(44)),
         PeerMessage::Barrier(LogIndex(43)),
-        PeerMessage::RetainedBoundQuery { group, query, filters: Vec::new() },
+        PeerMessage::RetainedBoundQuery { group, query, filters: Vec::new(), confirms: None },
         PeerMessage::RetainedBound { query, index: LogIndex(44) },
         PeerMessage::RetainedQuery { group, query, filter: filter.clone(), after: None, until: LogIndex(44) },
         PeerMessage::RetainedQuery { group, query, filter, after: Some(topic()), until: LogIndex(u64::MAX) },
@@ -204,6 +204,7 @@ fn frames_of_level_3() -> Vec<PeerMessage> {
             group: GroupId(3),
             query: 9,
             filters: vec![TopicFilter::new(Text::parse("a/#").unwrap()).unwrap()],
+            confirms: Some(7),
         },
     ]
 }

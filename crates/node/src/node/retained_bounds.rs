@@ -16,6 +16,7 @@ use quorate_state::{GroupId, LogIndex};
 
 use super::Node;
 use super::connection::Waiting;
+use crate::consensus::group::Group;
 use crate::limits::{BOUND_FILTERS_MAX, RETAINED_FILTER_BYTES_MAX};
 use crate::peer::PeerMessage;
 
@@ -148,7 +149,9 @@ impl Node {
 
     fn ask_bound(&mut self, group: GroupId, query: u64, filters: Vec<TopicFilter>) {
         if let Some(leader) = self.leader_of(group) {
-            self.send(leader, PeerMessage::RetainedBoundQuery { group, query, filters });
+            let voter = self.groups.get(&group).filter(|own| own.members().voters.contains(&self.id.0));
+            let confirms = voter.map(Group::term).filter(|_| !filters.is_empty());
+            self.send(leader, PeerMessage::RetainedBoundQuery { group, query, filters, confirms });
         }
     }
 

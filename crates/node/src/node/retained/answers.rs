@@ -1,7 +1,7 @@
 //! Questions about retained messages, at the leader of their partition.
 //!
 //! Owns: the questions that wait for a proof of leadership, and their answers. Does not: ask; see `reads` and `retained_bounds`.
-//! Invariants: a question is answered after a proof that began when it had come, so that whoever subscribed after the PUBACK of a retained
+//! Invariants: a question is answered after a proof that began no earlier than it was asked, so that whoever subscribed after the PUBACK of a retained
 //! message sees that or a newer one; all that wait share one proof; answers that take long to find leave room for other work.
 //! Limits: `RETAINED_EXAMINED_MAX` for one question, `RETAINED_EXAMINED_PER_PASS_MAX` for all of a pass. A node has one question of each
 //! partition out for each of its connections, and `RETAINED_READERS_MAX` of these at once. Spec: contract D9.
@@ -97,6 +97,22 @@ impl Node {
             return;
         }
         self.retained.questions.waiting.entry(group).or_default().insert((from, query), wanted);
+    }
+
+    /// As [`Node::retained_asked`], for a bound. See: docs/decisions/0066-requests-confirm-the-leader.md.
+    pub(in crate::node) fn bound_asked(
+        &mut self,
+        (from, query): Asker,
+        id: GroupId,
+        filters: Vec<TopicFilter>,
+        confirms: Option<u64>,
+    ) {
+        let wanted = Wanted::Bound(filters);
+        if self.groups.get(&id).zip(confirms).is_some_and(|(group, term)| group.is_confirmed_by(from, term)) {
+            self.retained.questions.proven.push_back((id, (from, query), wanted));
+        } else {
+            self.retained_asked(from, id, query, wanted);
+        }
     }
 
     /// Whether questions wait for a proof that can be started.

@@ -306,3 +306,21 @@ fn silent_partition_does_not_keep_live_messages_from_a_durable_session() {
     world.until("the live message", |world| world.delivered(2, 1).concat().ends_with('1'));
     assert!(world.now <= since + limits::RETAINED_STALL_MAX + limits::TICK);
 }
+
+#[test]
+fn question_for_a_bound_confirms_only_the_leader_of_its_term() {
+    let mut world = World::new(3);
+    world.until("ready", World::ready);
+    let group = GroupId(1);
+    let leader = world.members[&NodeId(1)].node.leader_of(group).unwrap();
+    let term = world.members[&leader].node.groups[&group].term();
+    let follower = NodeId(leader.0 % 3 + 1);
+    let answered_at_once = [None, Some(term - 1), Some(term), Some(term + 1)].map(|confirms| {
+        world.drain();
+        let filters = vec![subscription("a/#").filter];
+        let query = PeerMessage::RetainedBoundQuery { group, query: 1, filters, confirms };
+        world.event(leader, Event::Peer(follower, query));
+        world.network.iter().any(|(_, _, message)| matches!(message, PeerMessage::RetainedBound { .. }))
+    });
+    assert_eq!(answered_at_once, [false, false, true, false]);
+}
