@@ -693,17 +693,15 @@ impl Granted {
 /// topic with the same place takes it over.
 #[derive(Debug, Default)]
 pub struct RouteCache {
-    places: Vec<Option<(Box<str>, Arc<RouteMatch>)>>,
+    places: Vec<CachedRoute>,
 }
+
+type CachedRoute = Option<(Box<str>, Arc<RouteMatch>)>;
 
 impl RouteCache {
     /// The current answer for `topic`, from the cache if it is of the current version.
     pub fn lookup(&mut self, routing: &Routing, topic: &str) -> Arc<RouteMatch> {
-        if self.places.is_empty() {
-            self.places.resize(ROUTE_CACHE_TOPICS_MAX, None);
-        }
-        let at = usize::try_from(stable_hash(topic.as_bytes()) % ROUTE_CACHE_TOPICS_MAX as u64);
-        let place = at.ok().and_then(|at| self.places.get_mut(at)).expect("the remainder is below the size");
+        let place = self.place_of(topic);
         if let Some((known, found)) = place
             && **known == *topic
         {
@@ -715,6 +713,18 @@ impl RouteCache {
         let found = routing.matches(topic);
         *place = Some((topic.into(), Arc::clone(&found)));
         found
+    }
+
+    /// Many devices publish to one topic only: they need one place, and no hash.
+    fn place_of(&mut self, topic: &str) -> &mut CachedRoute {
+        match &self.places[..] {
+            [] => self.places = vec![None],
+            [Some((only, _))] if **only != *topic => self.places = vec![None; ROUTE_CACHE_TOPICS_MAX],
+            _ => {}
+        }
+        let hash = if self.places.len() == 1 { 0 } else { stable_hash(topic.as_bytes()) };
+        let at = usize::try_from(hash % ROUTE_CACHE_TOPICS_MAX as u64);
+        at.ok().and_then(|at| self.places.get_mut(at)).expect("the remainder is below the size")
     }
 }
 

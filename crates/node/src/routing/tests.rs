@@ -208,6 +208,7 @@ fn cache_answers_again_only_within_a_version() {
     let second = cache.lookup(&routing, "a");
     assert_eq!((first.local.len(), second.local.len()), (0, 1));
     assert!(Arc::ptr_eq(&second, &cache.lookup(&routing, "a")));
+    assert_eq!(cache.places.len(), 1);
     // More topics than places: the answers stay right.
     for round in 0..2 {
         for number in 0..1000 {
