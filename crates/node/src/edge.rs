@@ -19,6 +19,7 @@ use quorate_state::{
 
 use crate::durable::Durable;
 use crate::lease_requests::RequestNumber;
+use crate::limits::QUEUED_COPY_BYTES_MAX;
 use crate::peer::PeerMessage;
 
 /// Number of a QoS 1 publish, or of a publish to be retained, on its connection; counts from 1.
@@ -342,6 +343,27 @@ pub struct DirectMessage {
     pub message: Message,
 }
 
+impl DirectMessage {
+    /// Bytes of its topic, properties and payload.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.message.topic.text().len() + self.message.properties.len() + self.message.payload.len()
+    }
+
+    /// A small message is copied: it shares the storage of all that its publisher sent with it, and would keep that in memory. A large
+    /// one is much of that storage, and may wait for many sessions.
+    pub(crate) fn compacted(self: &Arc<Self>) -> Arc<Self> {
+        if self.bytes() > QUEUED_COPY_BYTES_MAX {
+            return Arc::clone(self);
+        }
+        let message = &self.message;
+        let topic = message.topic.copied();
+        let [properties, payload] =
+            [&message.properties, &message.payload].map(|bytes| Bytes::copy_from_slice(bytes));
+        Arc::new(DirectMessage { message: Message { topic, properties, payload, ..*message } })
+    }
+}
+
 /// One direct delivery to one connection of this node. Mailboxes are bounded: when full, the message is dropped for
 /// that session and counted.
 #[derive(Clone, Debug)]
@@ -354,6 +376,17 @@ pub struct DirectDelivery {
     pub identifiers: Vec<u32>,
     /// The message.
     pub message: Arc<DirectMessage>,
+    /// It can wait without a copy: it is one, or much of what shares its storage waits for the same connection.
+    pub is_compact: bool,
+}
+
+impl DirectDelivery {
+    /// To be called before it waits for long.
+    pub fn compact(&mut self) {
+        if !std::mem::replace(&mut self.is_compact, true) {
+            self.message = self.message.compacted();
+        }
+    }
 }
 
 /// A change of one connection's subscriptions in the node's routing table.

@@ -313,3 +313,7 @@ const _: () = assert!(QUIET_HEARTBEAT_TICKS.is_multiple_of(HEARTBEAT_TICKS));
 const _: () =
     assert!((SITE_LEASE.as_millis() + LEASE.as_millis()) * 11 / 10 < SITE_PROMOTION_WAIT.as_millis());
 const _: () = assert!(SITE_ASK_AGAIN.as_millis() * LEASE_REQUESTS_MAX as u128 > SITE_SILENCE.as_millis());
+
+/// A direct message up to this size is copied before it waits, unless more than this came together for the same connection. Others share
+/// the buffer that they came in. With reads of 64 KiB, a backlog thus holds about eight times its own size at most.
+pub const QUEUED_COPY_BYTES_MAX: usize = 8 * 1024;

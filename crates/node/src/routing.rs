@@ -668,6 +668,7 @@ impl Granted {
             retain: message.message.retain && self.retain_as_published,
             identifiers: self.identifiers.clone(),
             message: Arc::clone(message),
+            is_compact: false,
         }
     }
 

@@ -112,6 +112,9 @@ pub const RECEIVER_STANDS_STILL: Duration = Duration::from_millis(100);
 /// Direct deliveries that wait in the mailbox of one connection. When full, a message is dropped and counted.
 pub const MAILBOX_DIRECT_MESSAGES_MAX: usize = 100_000;
 
+/// Deliveries in a mailbox beyond which small ones are copied. Each of the first may keep a whole read of its publisher in memory.
+pub const MAILBOX_UNCOPIED_MAX: usize = 128;
+
 /// Bytes of direct deliveries that wait in the mailbox of one connection. When full, a message is dropped and counted. Less on a
 /// node with little memory, as of all limits for which there is a share: see `memory::shares`.
 pub const MAILBOX_DIRECT_BYTES_MAX: usize = 16 * 1024 * 1024;

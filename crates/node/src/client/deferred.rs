@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use quorate_codec::TopicName;
 
-use super::queued::{Queued, owned};
+use super::queued::Queued;
 use crate::limits::RETAINED_STALL_MAX;
 
 /// The waiting messages of one connection.
@@ -86,7 +86,7 @@ impl Deferred {
     }
 
     pub(super) fn push(&mut self, mut queued: Queued) {
-        queued.message = owned(queued.message);
+        queued.compact();
         let message = &queued.message.message;
         if message.retain {
             *self.values.entry(message.topic.clone()).or_default() += 1;

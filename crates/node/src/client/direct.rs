@@ -20,7 +20,7 @@ use quorate_state::effect::DropReason;
 
 use super::deferred::Deferred;
 use super::limits::OUTPUT_BYTES_MAX;
-use super::queued::{Queued, owned};
+use super::queued::Queued;
 use super::{Client, ClientConfig, positions};
 use crate::durable::Durable;
 use crate::edge::{ClientOutput, DirectDelivery, DirectMessage, SessionDelivery};
@@ -111,10 +111,10 @@ impl Outgoing {
 impl Client {
     /// A message that matched subscriptions of this connection, past its partition.
     pub(super) fn deliver_direct(&mut self, delivery: DirectDelivery, out: &mut ClientOutput, now: Duration) {
-        let DirectDelivery { qos, retain, identifiers, message } = delivery;
+        let DirectDelivery { qos, retain, identifiers, message, is_compact } = delivery;
         let expiry_s = message.message.expiry_s;
         self.offer_behind_deferred(
-            Queued { qos, retain, identifiers, expiry_s, since: now, message },
+            Queued { qos, retain, identifiers, expiry_s, since: now, message, is_compact },
             out,
             now,
         );
@@ -160,7 +160,8 @@ impl Client {
             self.outgoing.deferred.as_ref().is_some_and(|deferred| deferred.has_value_of(&message.topic));
         let message = Arc::new(DirectMessage { message });
         let identifiers = identifier.into_iter().collect();
-        let queued = Queued { qos, retain: true, identifiers, expiry_s, since: now, message };
+        let queued =
+            Queued { qos, retain: true, identifiers, expiry_s, since: now, message, is_compact: false };
         if must_follow {
             self.offer_behind_deferred(queued, out, now);
         } else {
@@ -291,7 +292,7 @@ impl Client {
             out.dropped.push((DropReason::QueueBytes, 1));
         } else {
             self.outgoing.queue_bytes += bytes;
-            queued.message = owned(queued.message);
+            queued.compact();
             self.outgoing.queue.push_back(queued);
         }
     }

@@ -58,10 +58,6 @@ pub const QUOTA_DEBT_MAX: Duration = Duration::from_secs(2);
 /// What a queued message counts besides its topic, payload and properties.
 pub const QUEUED_MESSAGE_OVERHEAD_BYTES: usize = 128;
 
-/// Messages up to this size are copied when they are queued; larger ones share the input buffer they came in. With
-/// input buffers of 64 KiB, a queued message thus holds at most 64 times its own size.
-pub const QUEUED_COPY_BYTES_MAX: usize = 1024;
-
 /// Longest report of a flow's worker. Its node keeps the last one of each flow.
 pub const FLOW_REPORT_BYTES_MAX: usize = 64 * 1024;
 

@@ -6,11 +6,9 @@
 use core::time::Duration;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use quorate_codec::QoS;
-use quorate_state::Message;
 
-use super::limits::{QUEUED_COPY_BYTES_MAX, QUEUED_MESSAGE_OVERHEAD_BYTES};
+use super::limits::QUEUED_MESSAGE_OVERHEAD_BYTES;
 use crate::edge::DirectMessage;
 
 /// A message and how it is to be delivered.
@@ -23,13 +21,20 @@ pub(super) struct Queued {
     pub(super) expiry_s: Option<u32>,
     pub(super) since: Duration,
     pub(super) message: Arc<DirectMessage>,
+    /// As in [`crate::edge::DirectDelivery`].
+    pub(super) is_compact: bool,
 }
 
 impl Queued {
     pub(super) fn bytes(&self) -> usize {
-        let message = &self.message.message;
-        let variable = message.topic.text().len() + message.properties.len() + message.payload.len();
-        variable + QUEUED_MESSAGE_OVERHEAD_BYTES
+        self.message.bytes() + QUEUED_MESSAGE_OVERHEAD_BYTES
+    }
+
+    /// To be called before it waits.
+    pub(super) fn compact(&mut self) {
+        if !std::mem::replace(&mut self.is_compact, true) {
+            self.message = self.message.compacted();
+        }
     }
 
     /// Remaining lifetime: [MQTT-3.3.2-6] the time waited here is taken off. `Err` when it has passed.
@@ -46,19 +51,3 @@ impl Queued {
 }
 
 pub(super) struct Expired;
-
-/// A small message is copied before it waits: it shares the storage of all that its publisher sent with it, and would
-/// keep that in memory. A large one is most of that storage, and may wait for many sessions.
-pub(super) fn owned(shared: Arc<DirectMessage>) -> Arc<DirectMessage> {
-    let message = &shared.message;
-    if message.topic.text().len() + message.properties.len() + message.payload.len() > QUEUED_COPY_BYTES_MAX {
-        return shared;
-    }
-    let Message { qos, retain, expiry_s, publisher, .. } = *message;
-    let topic = message.topic.copied();
-    let [properties, payload] =
-        [&message.properties, &message.payload].map(|bytes| Bytes::copy_from_slice(bytes));
-    Arc::new(DirectMessage {
-        message: Message { topic, qos, retain, expiry_s, publisher, properties, payload },
-    })
-}

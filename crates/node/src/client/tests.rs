@@ -343,7 +343,7 @@ fn message(name: &str, qos: QoS, payload: &str) -> Message {
 
 fn delivery(qos: QoS, payload: &str) -> DirectDelivery {
     let message = Arc::new(DirectMessage { message: message("t", qos, payload) });
-    DirectDelivery { qos, retain: false, identifiers: vec![], message }
+    DirectDelivery { qos, retain: false, identifiers: vec![], message, is_compact: false }
 }
 
 fn session_delivery(packet_id: u16, payload: &str) -> SessionDelivery {

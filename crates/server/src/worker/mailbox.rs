@@ -14,12 +14,13 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
 use quorate_node::edge::{ClientEvent, DirectDelivery};
+use quorate_node::limits::QUEUED_COPY_BYTES_MAX;
 use quorate_state::ConnId;
 use tokio::sync::Notify;
 
 use crate::limits::{
-    MAILBOX_DIRECT_BYTES_MAX, MAILBOX_DIRECT_MESSAGES_MAX, MAILBOX_PRESSED_BYTES, PRESSED_MESSAGE_TIME,
-    PUBLISHER_GIVES_WAY, PUBLISHER_GIVES_WAY_MAX, RECEIVER_STANDS_STILL,
+    MAILBOX_DIRECT_BYTES_MAX, MAILBOX_DIRECT_MESSAGES_MAX, MAILBOX_PRESSED_BYTES, MAILBOX_UNCOPIED_MAX,
+    PRESSED_MESSAGE_TIME, PUBLISHER_GIVES_WAY, PUBLISHER_GIVES_WAY_MAX, RECEIVER_STANDS_STILL,
 };
 
 /// What waits for one connection.
@@ -128,7 +129,7 @@ impl Mailbox {
         let bytes_max = self.room.bytes_max();
         let mut content = self.content.lock();
         let before = content.direct_bytes;
-        for delivery in deliveries {
+        for mut delivery in deliveries {
             messages += 1;
             let bytes = direct_bytes(&delivery);
             // While there is room at all, one message is never too large: it would never come.
@@ -137,6 +138,9 @@ impl Mailbox {
             if content.direct.len() >= MAILBOX_DIRECT_MESSAGES_MAX || !fits {
                 dropped += 1;
                 continue;
+            }
+            if content.direct.len() >= MAILBOX_UNCOPIED_MAX {
+                delivery.compact();
             }
             content.direct_bytes += bytes;
             content.direct.push(delivery);
@@ -187,11 +191,16 @@ impl Mailbox {
 
 /// Memory that a delivery holds, about.
 fn direct_bytes(delivery: &DirectDelivery) -> usize {
-    let message = &delivery.message.message;
-    message.payload.len()
-        + message.properties.len()
-        + message.topic.text().len()
-        + size_of::<DirectDelivery>()
+    delivery.message.bytes() + size_of::<DirectDelivery>()
+}
+
+/// Marks the deliveries of each connection that gets much of what was read. They are sorted by connection.
+fn mark_compact_runs(deliveries: &mut [(ConnId, DirectDelivery)]) {
+    for run in deliveries.chunk_by_mut(|(left, _), (right, _)| left == right) {
+        if run.iter().map(|(_, delivery)| delivery.message.bytes()).sum::<usize>() > QUEUED_COPY_BYTES_MAX {
+            run.iter_mut().for_each(|(_, delivery)| delivery.is_compact = true);
+        }
+    }
 }
 
 const SHARDS: usize = 64;
@@ -304,6 +313,7 @@ impl Mailboxes {
     /// Puts direct deliveries into their mailboxes: one lock per connection.
     pub fn deliver_direct(&self, deliveries: &mut Vec<(ConnId, DirectDelivery)>, now: Duration) -> Pushed {
         deliveries.sort_by_key(|(conn, _)| *conn);
+        mark_compact_runs(deliveries);
         let mut all = Pushed::default();
         let mut deliveries = deliveries.drain(..).peekable();
         while let Some((conn, first)) = deliveries.next() {
@@ -355,7 +365,25 @@ mod tests {
             retain: false,
             identifiers: Vec::new(),
             message,
+            is_compact: false,
         }
+    }
+
+    #[test]
+    fn backlog_of_single_messages_holds_few_buffers_and_a_burst_is_not_copied() {
+        let mailboxes = Mailboxes::default();
+        let ((conn, mailbox), (other, _)) = (mailboxes.open(), mailboxes.open());
+        let (single, burst) = (direct(), direct());
+        let sharing = |delivery: &DirectDelivery| Arc::strong_count(&delivery.message) - 1;
+        for _ in 0..1000 {
+            mailboxes.deliver_direct(&mut vec![(conn, single.clone())], Duration::ZERO);
+        }
+        let mut mixed = vec![(other, burst.clone()); QUEUED_COPY_BYTES_MAX + 1];
+        mixed.push((conn, single.clone()));
+        mailboxes.deliver_direct(&mut mixed, Duration::ZERO);
+        assert_eq!((sharing(&single), sharing(&burst)), (MAILBOX_UNCOPIED_MAX, QUEUED_COPY_BYTES_MAX + 1));
+        let taken = mailbox.take_direct();
+        assert_eq!((taken.len(), &taken[1000].message.message), (1001, &single.message.message));
     }
 
     #[test]

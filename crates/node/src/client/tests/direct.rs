@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::client::limits::{OUTPUT_BYTES_MAX, QUEUED_COPY_BYTES_MAX};
+use crate::client::limits::OUTPUT_BYTES_MAX;
+use crate::limits::QUEUED_COPY_BYTES_MAX;
 
 #[test]
 fn transient_session_is_sent_no_more_than_its_window() {
@@ -184,6 +185,9 @@ fn queued_message_does_not_hold_the_input_of_its_publisher() {
     harness.direct(large.clone());
     assert_eq!(Arc::strong_count(&small.message), 1, "copied");
     assert_eq!(Arc::strong_count(&large.message), 2, "shared");
+    let compact = DirectDelivery { is_compact: true, ..delivery(ONE, "one of many") };
+    harness.direct(compact.clone());
+    assert_eq!(Arc::strong_count(&compact.message), 2, "shared");
     harness.publishes();
     harness.send_all(&[puback(1), puback(2)]);
     let sent = harness.publishes();
