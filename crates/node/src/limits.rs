@@ -315,5 +315,6 @@ const _: () =
 const _: () = assert!(SITE_ASK_AGAIN.as_millis() * LEASE_REQUESTS_MAX as u128 > SITE_SILENCE.as_millis());
 
 /// A direct message up to this size is copied before it waits, unless more than this came together for the same connection. Others share
-/// the buffer that they came in. With reads of 64 KiB, a backlog thus holds about eight times its own size at most.
+/// the buffer that they came in. With reads of 64 KiB, a backlog thus holds up to eight times its own size. It can hold more if
+/// messages of several reads came together, as they do after waiting for a commit.
 pub const QUEUED_COPY_BYTES_MAX: usize = 8 * 1024;

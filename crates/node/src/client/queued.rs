@@ -1,6 +1,6 @@
 //! A message that waits in a connection's memory.
 //!
-//! Owns: its size, its remaining lifetime, and the copy that frees its publisher's buffer. Does not: queue or send; see `direct`.
+//! Owns: its size and its remaining lifetime. Does not: queue or send; see `direct`.
 //! Spec: MQTT 5, 3.3.2.3.3.
 
 use core::time::Duration;

@@ -110,8 +110,6 @@ fn segment_that_was_cut_short_or_zeroed_is_known_and_written_again() {
     }
 }
 
-/// A hole would want room when it is written to, and a write into a segment does not expect that there is none.
-#[cfg(unix)]
 #[test]
 fn segment_that_ends_within_a_page_does_not_grow() {
     let root = std::env::temp_dir().join(format!("quorate-odd-spare-{}", std::process::id()));
@@ -128,6 +126,8 @@ fn segment_that_ends_within_a_page_does_not_grow() {
     std::fs::remove_dir_all(root).unwrap();
 }
 
+/// A hole would want room when it is written to, and a write into a segment does not expect that there is none.
+#[cfg(unix)]
 #[test]
 fn segment_that_was_cut_short_has_its_room_again() {
     use std::os::unix::fs::MetadataExt;
