@@ -73,6 +73,9 @@ pub const CHECKPOINT_CACHE_BYTES: u64 = 8 << 20;
 /// Memory of one group's unflushed checkpoint records; 17 groups by default, so 17 MiB and as much in flush.
 pub const CHECKPOINT_MEMTABLE_BYTES: u64 = 1 << 20;
 
+/// Flushed tables of a group that are merged together. At 20, the index store would slow writes down.
+pub const CHECKPOINT_FLUSHES_PER_MERGE: u8 = 10;
+
 /// Journals of the index store before it flushes what pins the oldest one.
 pub const CHECKPOINT_JOURNAL_BYTES_MAX: u64 = 64 << 20;
 

@@ -8,8 +8,11 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use fjall::compaction::Leveled;
+use fjall::config::FilterPolicy;
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode, Readable};
 use parking_lot::Mutex;
 
@@ -17,7 +20,8 @@ use super::{AppliedMark, Change, CheckpointError, CheckpointStore, CheckpointVie
 use crate::Group;
 use crate::field::u64_at;
 use crate::limits::{
-    CHECKPOINT_CACHE_BYTES, CHECKPOINT_FILES_MAX, CHECKPOINT_JOURNAL_BYTES_MAX, CHECKPOINT_MEMTABLE_BYTES,
+    CHECKPOINT_CACHE_BYTES, CHECKPOINT_FILES_MAX, CHECKPOINT_FLUSHES_PER_MERGE, CHECKPOINT_JOURNAL_BYTES_MAX,
+    CHECKPOINT_MEMTABLE_BYTES,
 };
 
 /// Name of the key space of pointers.
@@ -63,8 +67,17 @@ fn open_failed(error: fjall::Error) -> CheckpointError {
     CheckpointError::Open(Box::new(error))
 }
 
+/// A key space keeps the options that it was created with.
 fn options() -> KeyspaceCreateOptions {
-    KeyspaceCreateOptions::default().max_memtable_size(CHECKPOINT_MEMTABLE_BYTES)
+    // The default levels suit memtables of 64 MiB. With ours, every fourth flush would rewrite all records, up to 256 MiB.
+    let levels = Leveled::default()
+        .with_table_target_size(CHECKPOINT_MEMTABLE_BYTES)
+        .with_l0_threshold(CHECKPOINT_FLUSHES_PER_MERGE);
+    KeyspaceCreateOptions::default()
+        .max_memtable_size(CHECKPOINT_MEMTABLE_BYTES)
+        .compaction_strategy(Arc::new(levels))
+        // Records are only ever scanned.
+        .filter_policy(FilterPolicy::disabled())
 }
 
 fn keyspace_name(group: Group, generation: u64) -> String {
