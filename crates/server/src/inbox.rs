@@ -11,9 +11,10 @@ pub mod joins;
 pub mod operations;
 pub mod question;
 
-use std::time::Instant;
+use std::future::poll_fn;
+use std::task::{Poll, Waker};
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Mutex, MutexGuard};
 use quorate_node::Event;
 use quorate_node::edge::ClientRequest;
 use quorate_state::ConnId;
@@ -57,7 +58,6 @@ impl<Q> Default for Batch<Q> {
 /// The inbox; `Q` is what the admin listener asks.
 pub struct Inbox<Q> {
     queue: Mutex<Queue<Q>>,
-    arrived: Condvar,
     client_space: Semaphore,
     client_bytes: Units,
     peer_bytes: Units,
@@ -93,7 +93,8 @@ impl Units {
 
 struct Queue<Q> {
     batch: Batch<Q>,
-    waiting: bool,
+    /// The worker, and whether it takes requests of clients.
+    waiting: Option<(Waker, bool)>,
     closed: bool,
 }
 
@@ -107,8 +108,7 @@ impl<Q> Inbox<Q> {
     /// With room for so many bytes of messages from clients, and from peers.
     pub fn new(client_bytes_max: usize, peer_bytes_max: usize) -> Self {
         Inbox {
-            queue: Mutex::new(Queue { batch: Batch::default(), waiting: false, closed: false }),
-            arrived: Condvar::new(),
+            queue: Mutex::new(Queue { batch: Batch::default(), waiting: None, closed: false }),
             client_space: Semaphore::new(CLIENT_INBOX_REQUESTS_MAX),
             client_bytes: Units::of_bytes(client_bytes_max),
             peer_bytes: Units::of_bytes(peer_bytes_max),
@@ -128,7 +128,7 @@ impl<Q> Inbox<Q> {
             let mut queue = self.queue.lock();
             queue.batch.client_units += units;
             queue.batch.clients.extend(requests.drain(..count).map(|request| (conn, request)));
-            self.wake(queue);
+            wake(queue);
         }
     }
 
@@ -152,21 +152,21 @@ impl<Q> Inbox<Q> {
         let mut queue = self.queue.lock();
         queue.batch.peers.extend(events);
         queue.batch.peer_units += units;
-        self.wake(queue);
+        wake(queue);
     }
 
     /// Puts the beginning or the end of a link in, in order with its messages.
     pub fn post_link(&self, event: Event) {
         let mut queue = self.queue.lock();
         queue.batch.peers.push(event);
-        self.wake(queue);
+        wake(queue);
     }
 
     /// Puts a report of one of our own threads in.
     pub fn report(&self, event: Event) {
         let mut queue = self.queue.lock();
         queue.batch.reports.push(event);
-        self.wake(queue);
+        wake(queue);
     }
 
     /// The worker has ended: what is queued is dropped, questions are refused from now on.
@@ -192,7 +192,7 @@ impl<Q> Inbox<Q> {
             return Err(question);
         }
         queue.batch.questions.push(question);
-        self.wake(queue);
+        wake(queue);
         Ok(())
     }
 
@@ -200,21 +200,30 @@ impl<Q> Inbox<Q> {
     pub fn stop(&self) {
         let mut queue = self.queue.lock();
         queue.batch.stop = true;
-        self.wake(queue);
+        wake(queue);
     }
 
-    /// Takes everything out into `batch`, which must be empty; waits for something until `deadline`. Requests of
-    /// clients stay where they are unless `clients`.
-    pub fn take(&self, batch: &mut Batch<Q>, clients: bool, deadline: Instant) {
-        let mut queue = self.queue.lock();
-        while !has_work(&queue.batch, clients) {
-            queue.waiting = true;
-            let timed_out = self.arrived.wait_until(&mut queue, deadline).timed_out();
-            queue.waiting = false;
-            if timed_out {
-                break;
+    /// Whether there is something to take. Requests of clients count only with `clients`.
+    pub fn has_work(&self, clients: bool) -> bool {
+        has_work(&self.queue.lock().batch, clients)
+    }
+
+    /// Waits until there is. Only the worker may wait.
+    pub fn arrival(&self, clients: bool) -> impl Future<Output = ()> {
+        poll_fn(move |context| {
+            let mut queue = self.queue.lock();
+            if has_work(&queue.batch, clients) {
+                return Poll::Ready(());
             }
-        }
+            queue.waiting = Some((context.waker().clone(), clients));
+            Poll::Pending
+        })
+    }
+
+    /// Takes everything out into `batch`, which must be empty. Requests of clients stay where they are unless `clients`.
+    pub fn take(&self, batch: &mut Batch<Q>, clients: bool) {
+        let mut queue = self.queue.lock();
+        queue.waiting = None;
         if clients {
             std::mem::swap(&mut batch.clients, &mut queue.batch.clients);
             batch.client_units = std::mem::take(&mut queue.batch.client_units);
@@ -229,13 +238,14 @@ impl<Q> Inbox<Q> {
         self.client_bytes.free.add_permits(std::mem::take(&mut batch.client_units));
         self.peer_bytes.free.add_permits(std::mem::take(&mut batch.peer_units));
     }
+}
 
-    fn wake(&self, queue: parking_lot::MutexGuard<'_, Queue<Q>>) {
-        let waiting = queue.waiting;
-        drop(queue);
-        if waiting {
-            self.arrived.notify_one();
-        }
+fn wake<Q>(mut queue: MutexGuard<'_, Queue<Q>>) {
+    let Queue { batch, waiting, .. } = &mut *queue;
+    let waiting = waiting.take_if(|(_, clients)| has_work(batch, *clients));
+    drop(queue);
+    if let Some((worker, _)) = waiting {
+        worker.wake();
     }
 }
 
@@ -252,10 +262,6 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-
-    fn soon() -> Instant {
-        Instant::now() + Duration::from_millis(1)
-    }
 
     #[test]
     fn questions_from_outside_do_not_keep_our_own_threads_out() {
@@ -280,9 +286,9 @@ mod tests {
             tokio::time::timeout(Duration::from_millis(1), inbox.post_requests(ConnId(2), &mut more)).await;
         assert!(waiting.is_err());
         let mut batch = Batch::default();
-        inbox.take(&mut batch, false, soon());
+        inbox.take(&mut batch, false);
         assert!(batch.clients.is_empty(), "a congested node leaves requests alone");
-        inbox.take(&mut batch, true, soon());
+        inbox.take(&mut batch, true);
         assert_eq!(batch.clients.len(), CLIENT_INBOX_REQUESTS_MAX);
         inbox.post_requests(ConnId(2), &mut vec![closed()]).await;
     }
@@ -297,7 +303,7 @@ mod tests {
             tokio::time::timeout(Duration::from_millis(1), inbox.post_peer(vec![], UNIT_BYTES)).await;
         assert!(waiting.is_err());
         let mut batch = Batch::default();
-        inbox.take(&mut batch, true, soon());
+        inbox.take(&mut batch, true);
         assert_eq!(batch.peers.len(), 4);
         inbox.post_peer(vec![Event::Tick], UNIT_BYTES).await;
     }

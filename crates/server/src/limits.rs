@@ -43,6 +43,9 @@ pub const PEER_INBOX_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Requests of client connections that wait for the worker. When full, connections wait and do not read.
 pub const CLIENT_INBOX_REQUESTS_MAX: usize = 4096;
 
+/// Bytes read from a link before its thread does something else: about what the socket buffers of both ends hold.
+pub const PEER_TURN_BYTES: usize = 8 * 1024 * 1024;
+
 /// Read buffer of a link between nodes.
 pub const PEER_READ_BYTES: usize = 64 * 1024;
 
@@ -70,7 +73,7 @@ pub const PEER_KNOCK_PAUSE: Duration = Duration::from_millis(10);
 /// An attempt without an answer for this long is the last: the peer's lease decides.
 pub const PEER_KNOCK_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// How long a commit notice waits for the next message to the same peer. Alone it costs a write and wakes two threads.
+/// How long a commit notice waits for the next message to the same peer. Alone it costs a write and a wake-up.
 pub const PEER_UNHURRIED_WAIT: Duration = Duration::from_millis(10);
 
 /// Commit notices in the last tick from which on they wait: at a lower rate no message would come in time.
@@ -370,8 +373,11 @@ pub const SPLIT_ASK_EVERY: Duration = Duration::from_secs(5);
 /// that got their power back together differ.
 pub const SPLIT_WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// How often the node looks whether it takes clients. A part of the second in which one that has lost its majority has to stop.
+/// How often the node looks whether it can take clients again.
 pub const ADMISSION_LOOK_EVERY: Duration = Duration::from_millis(100);
+
+/// How often it looks while it takes them. It also looks when its lease ends.
+pub const ADMISSION_LOOK_SELDOM: Duration = Duration::from_millis(250);
 
 /// A node that has started and has had a lease for so long takes clients although it is not ready: a group without a majority is to
 /// keep only its own clients away.

@@ -1,6 +1,6 @@
 //! The worker thread, and the state that it shares with connections and links.
 //!
-//! Owns: the `Node`, the routes, the lease and the mailboxes. Does not: touch sockets or files.
+//! Owns: the `Node`, the routes, the lease and the mailboxes. Does not: wait for a socket or a file.
 
 pub mod client_settings;
 pub mod drain;
@@ -8,3 +8,4 @@ pub mod event_loop;
 pub mod lease;
 pub mod mailbox;
 pub mod router;
+pub mod waiter;

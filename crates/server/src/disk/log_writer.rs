@@ -548,7 +548,7 @@ mod tests {
         assert_eq!(metrics.log_syncs.value(), 1);
         assert_eq!(reader.last_index(1), 3);
         let mut batch = Batch::default();
-        inbox.take(&mut batch, true, Instant::now());
+        inbox.take(&mut batch, true);
         let reports: Vec<String> = batch.reports.iter().map(|report| format!("{report:?}")).collect();
         assert_eq!(reports, ["Persisted(3)"]);
     }

@@ -201,8 +201,6 @@ impl LiveIndex {
 
 #[cfg(test)]
 mod tests {
-    use std::time::{Duration, Instant};
-
     use super::*;
     use crate::inbox::Batch;
 
@@ -211,8 +209,10 @@ mod tests {
     /// A worker whose states refer to no body, until it is told to stop.
     fn answer(inbox: &Inbox<Question>) {
         let mut batch = Batch::default();
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         while !batch.stop {
-            inbox.take(&mut batch, true, Instant::now() + Duration::from_secs(1));
+            runtime.block_on(inbox.arrival(true));
+            inbox.take(&mut batch, true);
             for question in batch.questions.drain(..) {
                 match question {
                     Question::Installing { group, answer } => answer.send(group == INSTALLING).unwrap(),

@@ -185,18 +185,6 @@ fn missing(input: &[u8]) -> usize {
     (u32::from_le_bytes(*head) as usize).saturating_sub(rest.len())
 }
 
-/// Takes whole frames off the front of `frames`, which holds nothing but whole ones: as many as begin within `bytes`.
-pub fn cut(frames: &mut BytesMut, bytes: usize) -> BytesMut {
-    let mut end = 0;
-    while end < bytes
-        && let Some(head) = frames.get(end..).and_then(<[u8]>::first_chunk::<LENGTH_BYTES>)
-    {
-        let length = usize::try_from(u32::from_le_bytes(*head)).unwrap_or(usize::MAX);
-        end = end.saturating_add(LENGTH_BYTES).saturating_add(length);
-    }
-    frames.split_to(end.min(frames.len()))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -262,19 +250,6 @@ mod tests {
         ] {
             assert_eq!(take(&mut BytesMut::from(bytes), 100), Err(error));
         }
-    }
-
-    #[test]
-    fn frames_are_cut_between_two_of_them() {
-        let mut frames = BytesMut::new();
-        for text in [&b"one"[..], b"two and more", b"three"] {
-            assert!(append(&mut frames, FrameKind::Message, |out| out.put_slice(text)));
-        }
-        let all = frames.clone();
-        assert_eq!(cut(&mut frames, 1).len(), 7, "at least one");
-        assert_eq!(cut(&mut frames, 17).len(), 16 + 9);
-        assert!(cut(&mut frames, 5).is_empty());
-        assert_eq!(cut(&mut all.clone(), usize::MAX), all);
     }
 
     #[test]

@@ -11,11 +11,14 @@
 //! Limits: `PEER_OUTGOING_BYTES_MAX` per link (the raft link is dropped when full, the routing link drops the
 //! message), `FRAME_BYTES_MAX`, `PEER_HANDSHAKES_MAX`. See: docs/formats/peer-frame.md.
 
+mod error;
+mod incoming;
 mod knock;
 mod lane;
+mod remote_task;
+mod socket;
 
 use std::collections::{BTreeSet, HashMap};
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
@@ -24,25 +27,31 @@ use bytes::BytesMut;
 use futures_util::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 use quorate_state::{Incarnation, NodeId};
-use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinSet;
+use tokio::task::coop::unconstrained;
 use tokio::time::timeout;
 use tokio_rustls::TlsStream;
 
 use crate::limits::{
-    ACCEPT_PAUSE, ADDRESS_BYTES_MAX, FRAME_BYTES_MAX, HELLO_BYTES_MAX, PEER_BACKOFF_MAX, PEER_BACKOFF_MIN,
+    ACCEPT_PAUSE, ADDRESS_BYTES_MAX, HELLO_BYTES_MAX, PEER_BACKOFF_MAX, PEER_BACKOFF_MIN,
     PEER_HANDSHAKE_TIMEOUT, PEER_HANDSHAKES_MAX, PEER_IDLE_MAX, PEER_KEEP_ALIVE, PEER_SILENT_PROBE,
     PEER_WRITE_BYTES,
 };
 use crate::net::frame::{self, Frame, FrameError, FrameKind};
-use crate::net::hello::{Fingerprint, Hello, HelloError, LinkKind};
+use crate::net::hello::{Fingerprint, Hello, LinkKind};
 use crate::net::peer_addresses::PeerAddresses;
-use crate::net::tls::{PeerTls, TlsError, check_name};
+use crate::net::tls::{PeerTls, check_name};
 
+pub use error::PeerError;
+pub use incoming::Incoming;
 pub use lane::Urgency;
 use lane::{Lane, QueueFull};
+use remote_task::RemoteTask;
+use socket::PeerSocket;
 
 /// Takes what comes from peers.
 pub trait LinkReceiver: Send + Sync + 'static {
@@ -65,41 +74,6 @@ pub trait LinkReceiver: Send + Sync + 'static {
     fn join(&self, hello: Hello, connection: PeerConnection) -> BoxFuture<'_, ()>;
     /// A member says that this node was removed from the cluster.
     fn gone(&self);
-}
-
-/// Why a connection to or from a peer failed.
-#[derive(Debug, thiserror::Error)]
-pub enum PeerError {
-    /// TCP.
-    #[error("peer connection: {0}")]
-    Io(#[from] io::Error),
-    /// TLS, or the certificate's name.
-    #[error(transparent)]
-    Tls(#[from] TlsError),
-    /// Something that is no frame.
-    #[error("peer frame: {0}")]
-    Frame(#[from] FrameError),
-    /// Something that is no Hello.
-    #[error("peer hello: {0}")]
-    Hello(#[from] HelloError),
-    /// The handshake, or a frame, took too long.
-    #[error("the peer did not answer in time")]
-    Timeout,
-    /// The other side closed.
-    #[error("the peer closed the connection")]
-    Closed,
-    /// The peer's cluster has removed this node.
-    #[error("the peer says that this node was removed from the cluster")]
-    Gone,
-    /// The node is not one that may have this link.
-    #[error("the peer is refused: {0}")]
-    Refused(&'static str),
-    /// The outgoing queue was full.
-    #[error("the send queue for the peer is full")]
-    QueueFull,
-    /// A newer connection took this one's place.
-    #[error("a newer connection replaced this one")]
-    Replaced,
 }
 
 /// Who this node is, as told to every peer.
@@ -149,12 +123,12 @@ impl Local {
 
 /// One connection to a peer, frame by frame.
 pub struct PeerConnection {
-    stream: TlsStream<TcpStream>,
+    stream: TlsStream<PeerSocket>,
     input: BytesMut,
 }
 
 impl PeerConnection {
-    fn new(stream: TlsStream<TcpStream>) -> Self {
+    fn new(stream: TlsStream<PeerSocket>) -> Self {
         PeerConnection { stream, input: BytesMut::new() }
     }
 
@@ -302,17 +276,19 @@ pub struct Links {
     gone: RwLock<Vec<NodeId>>,
     tasks: Mutex<JoinSet<()>>,
     stopped: watch::Sender<bool>,
-    runtime: tokio::runtime::Handle,
+    runtime: Handle,
+    raft_reader: Handle,
     outgoing_bytes_max: usize,
 }
 
 impl Links {
-    /// Without peers yet. Tasks run on `runtime`; so many bytes may wait on each link, and one message.
+    /// Without peers yet. Raft links are read on `raft_reader`, and all else runs on `runtime`. So many bytes may wait on each link, and one message.
     pub fn new(
         local: Arc<Local>,
         tls: PeerTls,
         receiver: Arc<dyn LinkReceiver>,
-        runtime: tokio::runtime::Handle,
+        runtime: Handle,
+        raft_reader: Handle,
         outgoing_bytes_max: usize,
     ) -> Arc<Self> {
         Arc::new(Links {
@@ -324,6 +300,7 @@ impl Links {
             tasks: Mutex::new(JoinSet::new()),
             stopped: watch::Sender::new(false),
             runtime,
+            raft_reader,
             outgoing_bytes_max,
         })
     }
@@ -563,8 +540,7 @@ impl Links {
         own: &Hello,
     ) -> Result<(PeerConnection, Hello), PeerError> {
         let exchange = async {
-            let stream = TcpStream::connect(address).await?;
-            stream.set_nodelay(true)?;
+            let stream = PeerSocket::new(TcpStream::connect(address).await?)?;
             let tls = self.tls.read().clone();
             let mut connection = PeerConnection::new(tls.connect(stream, name).await?);
             connection.write_hello(own).await?;
@@ -746,7 +722,7 @@ impl Links {
         handshake_permit: P,
     ) -> Result<(), PeerError> {
         let exchange = async {
-            stream.set_nodelay(true)?;
+            let stream = PeerSocket::new(stream)?;
             let tls = self.tls.read().clone();
             let mut connection = PeerConnection::new(tls.accept(stream).await?);
             let hello = connection.read_hello().await?;
@@ -843,7 +819,7 @@ impl Links {
         peer: &Arc<Peer>,
         hello: &Hello,
         kind: LinkKind,
-        connection: PeerConnection,
+        mut connection: PeerConnection,
     ) -> PeerError {
         let lane = peer.lane(kind);
         let mut generation = 0;
@@ -860,6 +836,11 @@ impl Links {
         if *latest.borrow_and_update() != generation {
             return PeerError::Replaced;
         }
+        if kind == LinkKind::Raft
+            && let Err(error) = connection.stream.get_mut().0.divide(&self.raft_reader)
+        {
+            return error.into();
+        }
         let (reader, writer) = tokio::io::split(connection.stream);
         let writer = lane.open(writer);
         if kind == LinkKind::Raft {
@@ -868,9 +849,16 @@ impl Links {
             tracing::info!(peer = %peer.name, "link to peer is up");
         }
         let mut removed = peer.removed.subscribe();
-        let incoming = Incoming { lane, generation, reader, input: connection.input, drained: false };
+        let (receiver, from) = (self.receiver.clone(), peer.clone());
+        let read = Box::pin(async move {
+            let incoming = Incoming::new(from.lane(kind), generation, reader, connection.input);
+            let read = receiver.read(from.id, kind, incoming);
+            // Within tokio's budget, a heartbeat behind a full socket buffer would wait for several turns of the worker.
+            if kind == LinkKind::Raft { unconstrained(read).await } else { read.await }
+        });
+        let runtime = if kind == LinkKind::Raft { &self.raft_reader } else { &self.runtime };
         let error = tokio::select! {
-            error = self.receiver.read(peer.id, kind, incoming) => error,
+            error = RemoteTask::spawn(runtime, read).join() => error.unwrap_or(PeerError::Closed),
             ended = lane.write(writer) => ended.map_or_else(PeerError::Io, |QueueFull| PeerError::QueueFull),
             _ = latest.changed() => PeerError::Replaced,
             _ = removed.wait_for(|removed| *removed) => PeerError::Refused("it is no longer a member"),
@@ -885,54 +873,6 @@ impl Links {
             }
         }
         error
-    }
-}
-
-/// The receiving half of a raft or routing link.
-pub struct Incoming<'a> {
-    lane: &'a Lane,
-    generation: u64,
-    reader: ReadHalf<TlsStream<TcpStream>>,
-    input: BytesMut,
-    /// `input` holds no complete frame.
-    drained: bool,
-}
-
-impl Incoming<'_> {
-    /// Waits for the next message frames and returns them in order.
-    ///
-    /// # Errors
-    /// When the link fails, stays silent for too long or has been replaced.
-    pub async fn frames(&mut self) -> Result<Vec<Frame>, PeerError> {
-        loop {
-            if self.drained {
-                frame::make_room(&mut self.input);
-                let read = timeout(PEER_IDLE_MAX, self.reader.read_buf(&mut self.input)).await;
-                if read.map_err(|_| PeerError::Timeout)?? == 0 {
-                    return Err(PeerError::Closed);
-                }
-            }
-            let mut frames = Vec::new();
-            loop {
-                match frame::take(&mut self.input, FRAME_BYTES_MAX) {
-                    Ok(Some(frame)) if frame.kind == FrameKind::KeepAlive => (),
-                    Ok(Some(frame)) if frame.kind == FrameKind::Message => frames.push(frame),
-                    Ok(Some(_)) => {
-                        return Err(PeerError::Refused("it sent an unexpected frame"));
-                    }
-                    Ok(None) => break,
-                    Err(error) => return Err(error.into()),
-                }
-            }
-            // Asked here and not only where the connection is ended: not even one more frame may pass.
-            if *self.lane.latest.borrow() != self.generation {
-                return Err(PeerError::Replaced);
-            }
-            self.drained = true;
-            if !frames.is_empty() {
-                return Ok(frames);
-            }
-        }
     }
 }
 

@@ -15,7 +15,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
 use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, ServerConfig, SignatureScheme};
-use tokio::net::TcpStream;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 use crate::net::certificate_remedy::flaw_of;
@@ -225,7 +225,11 @@ impl PeerTls {
     }
 
     /// Dials: the other side must present a certificate for `name`.
-    pub async fn connect(&self, stream: TcpStream, name: &str) -> Result<TlsStream<TcpStream>, TlsError> {
+    pub async fn connect<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        stream: S,
+        name: &str,
+    ) -> Result<TlsStream<S>, TlsError> {
         let server_name =
             ServerName::try_from(name.to_owned()).map_err(|_| TlsError::Name(name.to_owned()))?;
         let stream = self.client.connect(server_name, stream).await.map_err(TlsError::Handshake)?;
@@ -234,7 +238,10 @@ impl PeerTls {
 
     /// Accepts: the other side must present a certificate of our authority. Its name is checked with
     /// [`check_name`] once Hello has told it.
-    pub async fn accept(&self, stream: TcpStream) -> Result<TlsStream<TcpStream>, TlsError> {
+    pub async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        stream: S,
+    ) -> Result<TlsStream<S>, TlsError> {
         Ok(TlsStream::Server(self.server.accept(stream).await.map_err(TlsError::Handshake)?))
     }
 }
@@ -255,7 +262,7 @@ pub fn earliest_expiry_s(chain: &[CertificateDer<'_>]) -> u64 {
 }
 
 /// Checks that the peer's certificate is for the node called `name`; an exact subject alternative name.
-pub fn check_name(stream: &TlsStream<TcpStream>, name: &str) -> Result<(), TlsError> {
+pub fn check_name<S>(stream: &TlsStream<S>, name: &str) -> Result<(), TlsError> {
     let refused = || TlsError::Name(name.to_owned());
     let (_, session) = stream.get_ref();
     let certificate = session.peer_certificates().and_then(|chain| chain.first()).ok_or_else(refused)?;

@@ -9,7 +9,7 @@ use quorate_config::Config;
 use quorate_state::command::NodeRecord;
 use quorate_state::{Incarnation, NodeId};
 use tokio::net::TcpListener;
-use tokio::runtime::Handle;
+use tokio::runtime::{Handle, Runtime};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -69,6 +69,8 @@ pub struct Network {
     pub certificates: Option<Arc<PeerCertificates>>,
     /// Where the links run.
     pub thread: Option<LinksThread>,
+    /// Where the worker waits, and reads the raft links.
+    pub worker_runtime: Arc<Runtime>,
 }
 
 /// Brings a node to the point where it can run. Waits for other nodes where it must, unless `stop` becomes true.
@@ -177,6 +179,7 @@ impl Network {
         let inbox: Arc<Inbox<Question>> =
             Arc::new(Inbox::new(budget.client_inbox_bytes(), budget.peer_inbox_bytes()));
         let receiver = Arc::new(PeerReceiver::new(inbox.clone()));
+        let worker_runtime = crate::worker::waiter::runtime().map_err(StartError::Thread)?;
         let (mut certificates, mut thread) = (None, None);
         let links = match (&config.peer, listener) {
             (Some(peer), Some(listener)) => {
@@ -196,6 +199,7 @@ impl Network {
                     tls,
                     receiver.clone(),
                     started.handle().clone(),
+                    worker_runtime.handle().clone(),
                     budget.peer_outgoing_bytes(),
                 );
                 let failed = |source| ListenerError::Bind { bind: peer.bind.into(), source };
@@ -211,7 +215,7 @@ impl Network {
             }
             _ => None,
         };
-        Ok(Network { local, inbox, receiver, links, certificates, thread })
+        Ok(Network { local, inbox, receiver, links, certificates, thread, worker_runtime })
     }
 
     /// Announces the node's final identity and links to these peers, or to the founders if there are none.

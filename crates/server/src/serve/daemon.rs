@@ -14,7 +14,7 @@ use quorate_node::NodeConfig;
 use quorate_node::event::Event;
 use quorate_node::node::{Node, RestoredGroup};
 use quorate_storage::LogReader;
-use tokio::runtime::Handle;
+use tokio::runtime::{Handle, Runtime};
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle as Task, JoinSet};
 use tokio::time::timeout;
@@ -86,6 +86,8 @@ pub struct Daemon {
     exporter: Option<(watch::Sender<bool>, Task<()>)>,
     threads: Threads,
     _links_thread: Option<LinksThread>,
+    /// Outlives the worker, so that the raft links stay up to write its last messages.
+    _worker_runtime: Arc<Runtime>,
     /// The receiver of the links holds this only weakly.
     _peers: Arc<PeerContext>,
     /// Keeps the lock on the data folder.
@@ -190,6 +192,7 @@ impl Daemon {
             exporter,
             threads,
             _links_thread: booted.network.thread,
+            _worker_runtime: booted.network.worker_runtime,
             _peers: peers,
             _folder: booted.folder,
         })

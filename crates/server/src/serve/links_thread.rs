@@ -1,4 +1,4 @@
-//! The thread that reads the links to other nodes.
+//! The thread that keeps the links to other nodes, and reads all but the raft links.
 //!
 //! On a runtime with several threads each frame wakes a second one in vain, and waits behind the tasks of clients.
 //! See: docs/decisions/0064-fewer-wake-ups.md.

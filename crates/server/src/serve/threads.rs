@@ -21,6 +21,7 @@ use crate::serve::error::StartError;
 use crate::serve::wiring::Wiring;
 use crate::watch::memory;
 use crate::worker::event_loop::Worker;
+use crate::worker::waiter::Waiter;
 
 /// The running threads, each with the channel that stops it.
 pub struct Threads {
@@ -79,7 +80,8 @@ impl Threads {
             memory::watch(&resources.memory, &metrics, clock, stop)
         })?;
         let worker = Worker::new(node, wiring.worker(), log.0.clone(), checkpoint_writer.0.clone());
-        let worker = spawn("worker", move || worker.run())?;
+        let waiter = Waiter::new(booted.network.worker_runtime.clone());
+        let worker = spawn("worker", move || worker.run(waiter))?;
         Ok(Threads { worker, log, checkpoint_writer, compaction, memory })
     }
 

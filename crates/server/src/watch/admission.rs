@@ -12,7 +12,7 @@ use quorate_api::Readiness;
 use tokio::time::timeout;
 
 use crate::inbox::question::{Question, ask_own};
-use crate::limits::{ADMISSION_LOOK_EVERY, ADMISSION_START_WAIT};
+use crate::limits::{ADMISSION_LOOK_EVERY, ADMISSION_LOOK_SELDOM, ADMISSION_START_WAIT};
 use crate::process::clock::until_beat;
 use crate::watch::health::Health;
 use crate::watch::token_secrets;
@@ -33,9 +33,15 @@ pub async fn watch(health: Arc<Health>) {
                 health.admission.set_started();
             }
         }
-        health.admission.set(health.shut());
+        let shut = health.shut();
+        health.admission.set(shut);
+        let leased_for = health.lease.state.read().until.saturating_sub(health.clock.now());
+        let pause = match shut {
+            Some(_) => until_beat(ADMISSION_LOOK_EVERY),
+            None => until_beat(ADMISSION_LOOK_SELDOM).min(leased_for),
+        };
         // Either way it is time to look again.
-        let _ = timeout(until_beat(ADMISSION_LOOK_EVERY), departure.changed()).await;
+        let _ = timeout(pause, departure.changed()).await;
     }
 }
 

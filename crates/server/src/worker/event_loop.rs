@@ -42,6 +42,7 @@ use crate::worker::client_settings::ClientSettings;
 use crate::worker::drain::Drain;
 use crate::worker::lease::Lease;
 use crate::worker::router::Router;
+use crate::worker::waiter::Waiter;
 
 /// The parts that the worker carries the node's actions out on.
 pub struct WorkerContext {
@@ -131,14 +132,16 @@ impl Worker {
     }
 
     /// Runs until the inbox says stop and leadership has moved away.
-    pub fn run(mut self) {
+    pub fn run(mut self, mut waiter: Waiter) {
         let mut batch = Batch::default();
         loop {
             // What has come meanwhile has its turn too, and nobody sleeps while there is work.
             let awake = std::mem::take(&mut self.unturned) || self.node.has_work();
             let due = self.next_flush.map_or(self.next_tick, |flush| flush.min(self.next_tick));
             let wait_until = if awake { Instant::now() } else { due };
-            self.context.inbox.take(&mut batch, !self.node.congested(), wait_until);
+            let takes_clients = !self.node.congested();
+            waiter.wait(&self.context.inbox, takes_clients, wait_until);
+            self.context.inbox.take(&mut batch, takes_clients);
             let began = Instant::now();
             let now = self.context.clock.now();
             self.context.heartbeat.beat();
@@ -216,8 +219,8 @@ impl Worker {
             self.node.step(Event::Client(conn, request), now);
         }
         if began >= self.next_tick {
-            // A late tick is not made up for: time comes with every call.
-            self.next_tick = began + TICK;
+            // Timers round up, which must not add up. A tick that is really late is not made up for: time comes with every call.
+            self.next_tick = if began - self.next_tick < TICK / 10 { self.next_tick } else { began } + TICK;
             // At a standby, one group waits for what the followers of another have applied.
             self.gathers_notices =
                 std::mem::take(&mut self.notices) >= NOTICES_PER_TICK_MIN && self.node.is_at_active_site();

@@ -4,6 +4,7 @@
 //! Invariants: frames leave whole and in order, urgent ones first; what was queued for a raft connection never leaves on the next one;
 //! no caller but the link's own task waits for the socket. Limits: `PEER_WRITE_BYTES`, `PEER_WRITE_AT_ONCE_BYTES_MAX`.
 
+use std::collections::VecDeque;
 use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Instant;
@@ -12,11 +13,11 @@ use bytes::BytesMut;
 use futures_util::FutureExt;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::io::{AsyncWriteExt, WriteHalf};
-use tokio::net::TcpStream;
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 use tokio_rustls::TlsStream;
 
+use super::socket::PeerSocket;
 use crate::limits::{PEER_KEEP_ALIVE, PEER_UNHURRIED_WAIT, PEER_WRITE_AT_ONCE_BYTES_MAX, PEER_WRITE_BYTES};
 use crate::net::frame::{self, FrameKind};
 use crate::net::hello::LinkKind;
@@ -49,13 +50,55 @@ pub(super) struct Lane {
 
 #[derive(Default)]
 pub(super) struct Outgoing {
-    bytes: BytesMut,
+    bytes: Backlog,
     urgent: BytesMut,
     /// Set while the link is up. It is weak, so that the socket closes with its task.
     writer: Option<Weak<SharedWriter>>,
     full: bool,
     /// When the queue must leave, if all in it is unhurried.
     waits_until: Option<Instant>,
+}
+
+/// Whole frames, in pieces of about `PEER_WRITE_BYTES`. One buffer for all would be copied each time it grows.
+#[derive(Default)]
+struct Backlog {
+    sealed: VecDeque<BytesMut>,
+    sealed_bytes: usize,
+    open: BytesMut,
+}
+
+impl Backlog {
+    fn len(&self) -> usize {
+        self.sealed_bytes + self.open.len()
+    }
+
+    fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    fn clear(&mut self) {
+        *self = Backlog::default();
+    }
+
+    /// Where the next frame goes.
+    fn end(&mut self) -> &mut BytesMut {
+        if self.open.len() >= PEER_WRITE_BYTES {
+            self.sealed_bytes += self.open.len();
+            self.sealed.push_back(std::mem::take(&mut self.open));
+        }
+        &mut self.open
+    }
+
+    /// Moves the oldest piece into `empty`, whose buffer may be used again.
+    fn take(&mut self, empty: &mut BytesMut) {
+        match self.sealed.pop_front() {
+            Some(piece) => {
+                self.sealed_bytes -= piece.len();
+                *empty = piece;
+            }
+            None => std::mem::swap(empty, &mut self.open),
+        }
+    }
 }
 
 /// A message has found no room.
@@ -65,7 +108,7 @@ type SharedWriter = tokio::sync::Mutex<Writer>;
 
 /// The socket, and the frames that have left the queue for it.
 pub(super) struct Writer {
-    socket: WriteHalf<TlsStream<TcpStream>>,
+    socket: WriteHalf<TlsStream<PeerSocket>>,
     /// In the order in which they leave.
     taken: [BytesMut; 2],
     /// Whether the socket has all of them.
@@ -87,7 +130,7 @@ impl Lane {
     }
 
     /// A connection begins. Returns what [`Lane::write`] needs.
-    pub(super) fn open(&self, socket: WriteHalf<TlsStream<TcpStream>>) -> Arc<SharedWriter> {
+    pub(super) fn open(&self, socket: WriteHalf<TlsStream<PeerSocket>>) -> Arc<SharedWriter> {
         let writer = Writer { socket, taken: Default::default(), is_done: true, has_written: false };
         let writer = Arc::new(SharedWriter::new(writer));
         let mut outgoing = self.outgoing.lock();
@@ -129,11 +172,11 @@ impl Lane {
         } else if outgoing.bytes.is_empty() && outgoing.urgent.is_empty() {
             outgoing.waits_until = Some(Instant::now() + PEER_UNHURRIED_WAIT);
         }
-        let queue = match urgency {
-            Urgency::Unhurried | Urgency::Plain => &mut outgoing.bytes,
-            Urgency::Urgent => &mut outgoing.urgent,
+        let (queued, queue) = match urgency {
+            Urgency::Unhurried | Urgency::Plain => (outgoing.bytes.len(), outgoing.bytes.end()),
+            Urgency::Urgent => (outgoing.urgent.len(), &mut outgoing.urgent),
         };
-        if queue.len() >= self.bytes_max {
+        if queued >= self.bytes_max {
             outgoing.full = true;
             return false;
         }
@@ -202,12 +245,8 @@ impl Writer {
     fn take(&mut self, outgoing: &mut Outgoing) {
         let [urgent, plain] = &mut self.taken;
         std::mem::swap(urgent, &mut outgoing.urgent);
-        if outgoing.bytes.len() <= PEER_WRITE_BYTES {
-            std::mem::swap(plain, &mut outgoing.bytes);
-        } else {
-            // What becomes urgent meanwhile waits for these frames only.
-            *plain = frame::cut(&mut outgoing.bytes, PEER_WRITE_BYTES);
-        }
+        // What becomes urgent later waits for this piece only.
+        outgoing.bytes.take(plain);
         // One record of TLS and one system call, where the copy is cheap.
         if !urgent.is_empty() && plain.len() <= PEER_WRITE_AT_ONCE_BYTES_MAX {
             urgent.extend_from_slice(plain);
@@ -233,6 +272,8 @@ impl Writer {
 
 #[cfg(test)]
 mod tests {
+    use bytes::BufMut;
+
     use super::*;
     use crate::limits::PEER_OUTGOING_BYTES_MAX;
 
@@ -264,6 +305,17 @@ mod tests {
                 (0..).take_while(|_| lane.push(Urgency::Plain, |out| out.extend_from_slice(&message)));
             assert_eq!(taken.count(), 8);
             assert!(lane.outgoing.lock().full);
+        }
+    }
+
+    #[test]
+    fn backlog_leaves_in_order_and_in_pieces_of_whole_frames() {
+        let (mut backlog, frame) = (Backlog::default(), PEER_WRITE_BYTES * 2 / 3);
+        (1..=5).for_each(|number| backlog.end().put_bytes(number, frame));
+        for (first, frames, left) in [(1, 2, 3), (3, 2, 1), (5, 1, 0)] {
+            let mut piece = BytesMut::new();
+            backlog.take(&mut piece);
+            assert_eq!((piece[0], piece.len(), backlog.len()), (first, frames * frame, left * frame));
         }
     }
 }

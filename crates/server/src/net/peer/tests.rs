@@ -164,11 +164,12 @@ impl TestNode {
         let local = Arc::new(Local::new(hello).at(&address, configured));
         let (sender, seen) = mpsc::channel(10_000);
         let (refusals, refused) = mpsc::channel(100);
-        let runtime = tokio::runtime::Handle::current();
+        let runtime = Handle::current();
         let links = Links::new(
             local.clone(),
             tls,
             Arc::new(Recorder(sender, refusals)),
+            runtime.clone(),
             runtime,
             PEER_OUTGOING_BYTES_MAX,
         );

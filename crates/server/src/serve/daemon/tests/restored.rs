@@ -122,6 +122,7 @@ fn old_node_gets_no_link(configs: &[Config]) {
         tls,
         Arc::new(PeerReceiver::new(Arc::default())),
         runtime.handle().clone(),
+        runtime.handle().clone(),
         1 << 20,
     );
     let place = PeerPlace {
