@@ -12,7 +12,7 @@ use std::fmt;
 
 use thiserror::Error;
 
-use crate::limits::LEVELS_MAX;
+use crate::limits::{LEVELS_MAX, TEXT_BYTES_MAX};
 use crate::text::Text;
 
 /// What the filter of a shared subscription starts with [MQTT-4.8.2-1].
@@ -110,14 +110,19 @@ impl TopicFilter {
 
     /// Like [`Self::new`] with fewer levels allowed.
     pub(crate) fn new_within(text: Text, levels_max: usize) -> Result<Self, TopicError> {
-        let whole = text.as_str();
-        check_levels(text.as_bytes(), levels_max)?;
-        let filter = match whole.strip_prefix(SHARE_PREFIX) {
-            Some(shared) => check_share(shared)?,
-            None => whole,
-        };
-        check_filter(filter)?;
+        check_subscription(text.as_str(), levels_max)?;
         Ok(Self(text))
+    }
+
+    /// Whether a string keeps the rules of texts and of filters.
+    pub fn is_valid(text: &str) -> bool {
+        // Most filters have none of these, and one pass without branches shows it.
+        let is_special = |byte: u8| (byte == 0) | (byte == b'+') | (byte == b'#') | (byte == b'$');
+        let is_plain = !text.bytes().fold(false, |found, byte| found | is_special(byte));
+        (is_plain && (1..LEVELS_MAX).contains(&text.len()))
+            || (text.len() <= TEXT_BYTES_MAX
+                && !text.contains('\0')
+                && check_subscription(text, LEVELS_MAX).is_ok())
     }
 
     /// As [`Text::copied`].
@@ -202,6 +207,12 @@ fn check_levels(topic: &[u8], max: usize) -> Result<(), TopicError> {
     let levels = 1 + topic.iter().filter(|byte| **byte == b'/').count();
     let max = max.min(LEVELS_MAX);
     if levels > max { Err(TopicError::Levels { levels, max }) } else { Ok(()) }
+}
+
+/// Checks the rules of [`TopicFilter`] with a limit on levels.
+fn check_subscription(whole: &str, levels_max: usize) -> Result<(), TopicError> {
+    check_levels(whole.as_bytes(), levels_max)?;
+    check_filter(whole.strip_prefix(SHARE_PREFIX).map_or(Ok(whole), check_share)?)
 }
 
 /// Checks what follows `$share/` and gives the topic filter in it.

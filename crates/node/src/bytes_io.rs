@@ -48,6 +48,8 @@ impl Reader {
 
 /// Writes a length-prefixed byte string.
 pub(crate) fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {
+    // With room for the next few fields: a buffer that a large string has just filled would be copied for them.
+    out.reserve(bytes.len() + 64);
     put_count(out, bytes.len());
     out.put_slice(bytes);
 }

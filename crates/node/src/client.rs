@@ -11,13 +11,12 @@
 
 use core::net::IpAddr;
 use core::time::Duration;
-use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::BytesMut;
 use quorate_access::{Identity, Mode, Policy, Rights, WallTime};
 use quorate_codec::{Connect, PacketId, ReasonCode, Text};
-pub use quorate_connection::{CloseCause, Ending, PacketRecord, Reading, Timer, Traffic};
+pub use quorate_connection::{CloseCause, Ending, PacketRecord, Reading, ThinDeque, Timer, Traffic};
 use quorate_connection::{Connection, Event};
 use quorate_state::command::SessionExpiry;
 use quorate_state::control::History;
@@ -182,7 +181,7 @@ pub struct Client {
     /// As `acknowledged`, for PUBRECs.
     received: Vec<PacketId>,
     /// What the node said before a lease covered it, from the first event that makes a promise on, each with the request that it needs.
-    withheld: VecDeque<(RequestNumber, ClientEvent)>,
+    withheld: ThinDeque<(RequestNumber, ClientEvent)>,
     /// The request whose grant covers all that was read until now and wants an answer.
     needed: RequestNumber,
     /// The last one that the shell was told to be needed.
@@ -254,7 +253,7 @@ impl Client {
             acknowledged: Vec::new(),
             declined: Vec::new(),
             received: Vec::new(),
-            withheld: VecDeque::new(),
+            withheld: ThinDeque::default(),
             needed: RequestNumber::default(),
             needed_told: RequestNumber::default(),
             deferred: None,
@@ -425,10 +424,10 @@ impl Client {
     /// Gives empty buffers back: an idle connection must cost little.
     pub fn release_buffers(&mut self) {
         self.connection.release_buffers();
+        self.publishing.release_buffers();
+        self.subscribing.release_buffers();
         self.outgoing.release_buffers();
-        if self.withheld.is_empty() {
-            self.withheld = VecDeque::new();
-        }
+        self.withheld.release_buffer();
     }
 
     /// Whether the connection is over: write what is left and close the socket.
@@ -674,7 +673,7 @@ impl Client {
             return None;
         };
         let waits = match &event {
-            Event::Publish { .. } => !out.local.is_empty(),
+            Event::Publish { .. } => out.local.iter().any(|change| *change != LocalChange::Index),
             Event::Subscribe(subscribe) => self.waits_for_marks(subscribe, out, now),
             Event::Unsubscribe(_) => self.unsubscribe_waits(),
             _ => false,
@@ -719,7 +718,7 @@ impl Client {
         // A lease that is asked for is told of; one that has ended comes back at a time that nobody tells.
         let waits_for_lease =
             self.fenced(context, now) && (!self.withheld.is_empty() || self.publishing.waits_for_lease());
-        if self.has_work() {
+        if self.subscribing.index_more(out) || self.has_work() {
             self.retry_at = Some(now);
         } else if waits_for_lease
             || ((self.outgoing.waits_for_output() || self.outgoing.is_deferring() || self.retained_given)

@@ -7,6 +7,7 @@
 
 mod catch_up;
 pub mod group;
+pub mod groups;
 pub mod log;
 pub mod membership;
 pub mod time;

@@ -14,7 +14,7 @@ use quorate_state::resource::{MessageClaim, Verdict};
 use quorate_state::site::Origin;
 use quorate_state::{
     ConnId, DeliverySeq, Epoch, GroupId, Identity, LogIndex, Message, MessagePosition, NodeId, PublishTarget,
-    SessionId, Will,
+    SessionId, SubscriptionList, Will,
 };
 
 use crate::durable::Durable;
@@ -208,7 +208,7 @@ pub enum ClientEvent {
         /// Session expiry in force.
         expiry: SessionExpiry,
         /// The subscriptions of a resumed session.
-        subscriptions: Arc<[SubscribeFilter]>,
+        subscriptions: SubscriptionList,
         /// Set if its messages come with their positions.
         lineage: Option<Box<Lineage>>,
     },
@@ -392,15 +392,17 @@ impl DirectDelivery {
 /// A change of one connection's subscriptions in the node's routing table.
 #[derive(Clone, PartialEq, Debug)]
 pub enum LocalChange {
-    /// As `Add`, for all subscriptions of a resumed session. They are in order, which saves a search for each.
+    /// As `Add`, for all subscriptions of a resumed session. They are in force at once, but only the first are indexed.
     AddAll {
         /// The subscriptions.
-        subscriptions: Arc<[SubscribeFilter]>,
+        subscriptions: SubscriptionList,
         /// Hash of the client identifier, for No Local.
         client: u64,
         /// Whether the session is durable.
         durable: bool,
     },
+    /// Indexes the next `RESUMED_AT_ONCE_MAX` of those.
+    Index,
     /// A subscription was made, or replaced the one with the same filter.
     Add {
         /// Filter, options with the QoS granted, identifier.

@@ -87,6 +87,12 @@ pub const PREFETCH_AFTER: u8 = 8;
 /// A longer pause between two of them ends the row: that client is not waiting for commits.
 pub const PREFETCH_PAUSE_MAX: Duration = Duration::from_millis(100);
 
+/// Subscriptions of a resumed session that are indexed before CONNACK, and in each later step. Publishers wait for a step.
+pub const RESUMED_AT_ONCE_MAX: usize = 128;
+
+/// Connections whose subscriptions are not all indexed; matching a topic searches the list of each. Further ones are indexed at once.
+pub const UNINDEXED_SESSIONS_MAX: usize = 8;
+
 /// How long the routes of a durable session stay after its connection: longer than clients wait before they reconnect.
 pub const ROUTE_LINGER: Duration = Duration::from_secs(5);
 

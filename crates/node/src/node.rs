@@ -53,6 +53,7 @@ use raft::eraftpb::{HardState, MessageType};
 
 use crate::action::{Action, Note};
 use crate::consensus::group::{Group, Turn};
+use crate::consensus::groups::Groups;
 use crate::consensus::log::{GroupLog, GroupLogStart, LogSource, Position};
 use crate::consensus::time::{ClockOrigin, GroupTime};
 use crate::consensus::wire;
@@ -213,7 +214,7 @@ pub struct Node {
     /// Reads entries and message bodies back from the log.
     source: Arc<dyn LogSource>,
     /// The local replicas: control, and the partitions placed here.
-    groups: BTreeMap<GroupId, Group>,
+    groups: Groups,
     /// The output of the groups in the current pass.
     turn: Turn,
     /// Actions that the shell has not taken yet.
@@ -306,7 +307,7 @@ impl Node {
             incarnation: config.record.incarnation,
             config,
             source,
-            groups: BTreeMap::new(),
+            groups: Groups::default(),
             turn: Turn { ticket: 1, ..Turn::default() },
             actions: VecDeque::new(),
             to_self: VecDeque::new(),
@@ -349,7 +350,7 @@ impl Node {
         };
         for restored in groups {
             let group = node.restore_group(restored)?;
-            node.groups.insert(group.id(), group);
+            node.groups.insert(group);
         }
         node.announce();
         node.publish_routes();
@@ -426,7 +427,7 @@ impl Node {
             .collect();
         for group in placed {
             if let Ok(group) = self.restore_group(RestoredGroup::empty(group)) {
-                self.groups.insert(group.id(), group);
+                self.groups.insert(group);
             }
         }
     }
@@ -480,7 +481,7 @@ impl Node {
             Event::LeaseWanted(request) => self.lease.want(request),
             Event::Persisted(ticket) => {
                 self.disk.done(ticket, now);
-                for group in self.groups.values_mut() {
+                for group in self.groups.awake_mut() {
                     group.persisted(ticket, &mut self.turn);
                 }
             }
@@ -519,7 +520,10 @@ impl Node {
             Event::WillRouted { group, will, targets } => self.will_routed(group, will, targets),
             Event::WillDenied { group, will } => self.will_denied(group, will),
             Event::HandOversArrived(number) => self.hand_overs_arrived(number),
-            Event::LogFull(full) => self.disk.set_log_full(full),
+            Event::LogFull(full) => {
+                self.disk.set_log_full(full);
+                self.groups.wake_all();
+            }
             Event::DiskLow(low) => self.disk.set_low(low),
             Event::Leave => self.leave(),
             Event::Operate { number, operation } => self.operate(number, operation),
@@ -530,6 +534,9 @@ impl Node {
     /// [`Node::has_work`].
     pub fn turn(&mut self, now: Duration) {
         self.now = now;
+        if self.connections.unrouted_is_due {
+            self.route_resumed();
+        }
         // Each pass may hand this node messages to itself.
         for _ in 0..limits::PASSES_PER_TURN_MAX {
             self.send_streams(now);
@@ -540,15 +547,17 @@ impl Node {
             self.start_rounds();
             self.move_barrier();
             let wall = self.wall_time_for_pass();
-            for group in self.groups.values_mut() {
+            for group in self.groups.awake_mut() {
                 group.collect(now, wall, &mut self.turn);
             }
             self.tell_time_news();
             self.finish_pass(now);
-            if !self.has_work() {
+            if !self.has_work_for_a_pass() {
+                self.groups.settle();
                 break;
             }
         }
+        self.connections.unrouted_is_due = !self.connections.unrouted.is_empty();
         self.tell_granted();
         self.emit();
     }
@@ -556,8 +565,12 @@ impl Node {
     /// Whether another turn would do something although nothing has happened since the last: the shell is to call it as soon as it has
     /// carried out the actions, and taken in what has come meanwhile.
     pub fn has_work(&self) -> bool {
+        self.connections.unrouted_is_due || self.has_work_for_a_pass()
+    }
+
+    fn has_work_for_a_pass(&self) -> bool {
         !self.to_self.is_empty()
-            || self.groups.values().any(Group::has_work)
+            || self.groups.awake().any(Group::has_work)
             || self.streams_waiting(self.now)
             || self.proposals_waiting(self.now)
             || self.rounds_waiting()
@@ -734,12 +747,11 @@ impl Node {
 
     fn tick(&mut self, now: Duration) {
         self.ticks += 1;
-        let heirs = self.groups.values().map(|group| self.is_heir(group)).collect::<Vec<_>>();
-        for (group, is_heir) in self.groups.values_mut().zip(heirs) {
-            // Without a leader: as it was when there was one.
-            if let Some(is_heir) = is_heir {
-                group.set_heir(is_heir);
-            }
+        let misses_leader = |group: &Group| !group.is_leading() && group.misses_heartbeat();
+        if self.ticks.is_multiple_of(limits::ELECTION_TICKS) || self.groups.values().any(misses_leader) {
+            self.note_heirs();
+        }
+        for group in self.groups.values_mut() {
             group.tick(self.ticks, now);
         }
         self.streams.values_mut().for_each(NodeStream::hurry);
@@ -775,6 +787,7 @@ impl Node {
     }
 
     fn peer_down(&mut self, peer: NodeId, now: Duration) {
+        self.note_heirs();
         self.peers_up.remove(&peer);
         self.link_reset(peer);
         let ranks = self.groups.values().map(|group| self.election_rank(group, peer)).collect::<Vec<_>>();
@@ -895,11 +908,12 @@ impl Node {
 
     /// Leaderships that began or ended in this pass.
     fn note_leadership(&mut self, now: Duration) {
-        let leads = self.groups.values().filter(|group| group.is_leading()).map(Group::id);
-        if leads.clone().eq(self.leads.iter().copied()) {
+        if self.groups.awake().all(|group| group.is_leading() == self.leads.contains(&group.id()))
+            && self.leads.iter().all(|id| self.groups.contains_key(id))
+        {
             return;
         }
-        let leads: BTreeSet<GroupId> = leads.collect();
+        let leads = self.groups.values().filter(|group| group.is_leading()).map(Group::id).collect();
         let before = std::mem::replace(&mut self.leads, leads);
         for group in before.difference(&self.leads.clone()) {
             self.outboxes.retain(|(from, _), _| from != group);

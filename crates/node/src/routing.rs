@@ -16,17 +16,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use quorate_codec::{QoS, TopicFilter};
+use quorate_codec::{QoS, SubscriptionOptions, TopicFilter};
 use quorate_state::command::{RouteTarget, SubscribeFilter};
 use quorate_state::hash::stable_hash;
 use quorate_state::topic_trie::TopicTrie;
 use quorate_state::{ConnId, GroupId, Message, NodeId, PublishTarget};
 
 use crate::edge::{DirectDelivery, DirectMessage, LocalChange};
+use crate::limits::RESUMED_AT_ONCE_MAX;
 use crate::peer::PeerMessage;
+use resumed::Unindexed;
 use shares::ByShare;
 pub use shares::{Draw, ShareMatch};
 
+mod resumed;
 mod shares;
 
 /// Topics whose answer a publisher keeps. Most publish to a few topics; more only cost the match again. Worst case
@@ -87,6 +90,8 @@ pub struct Routing {
     handed_over: AtomicU64,
     /// Filters of each connection, so that its end takes them all out.
     filters: BTreeMap<ConnId, BTreeSet<TopicFilter>>,
+    /// Subscriptions of resumed sessions that `local` and `filters` do not have yet.
+    unindexed: BTreeMap<ConnId, Unindexed>,
     /// Local subscriptions of transient sessions.
     transient: usize,
     /// Connections that take nothing yet that these nodes forward.
@@ -106,6 +111,26 @@ struct LocalSubscription {
     retain_as_published: bool,
     identifier: Option<u32>,
     durable: bool,
+}
+
+impl LocalSubscription {
+    fn new(conn: ConnId, subscription: &SubscribeFilter, client: u64, durable: bool) -> Self {
+        let SubscriptionOptions { qos, no_local, retain_as_published, .. } = subscription.options;
+        LocalSubscription {
+            conn,
+            client,
+            qos,
+            no_local,
+            retain_as_published,
+            identifier: subscription.identifier,
+            durable,
+        }
+    }
+
+    fn own(self, filter: TopicFilter) -> OwnSubscription {
+        let LocalSubscription { qos, no_local, retain_as_published, identifier, .. } = self;
+        OwnSubscription { filter, qos, no_local, retain_as_published, identifier }
+    }
 }
 
 /// A subscription of a connection of this node, as the routing table has it.
@@ -137,6 +162,7 @@ impl Routing {
             share_members: ByShare::default(),
             handed_over: AtomicU64::new(0),
             filters: BTreeMap::new(),
+            unindexed: BTreeMap::new(),
             transient: 0,
             fences: BTreeMap::new(),
             marks: BTreeMap::new(),
@@ -177,26 +203,29 @@ impl Routing {
     pub fn apply_local(&mut self, conn: ConnId, change: LocalChange) {
         let changed = match change {
             LocalChange::Add { subscription, client, durable } => {
+                self.index(conn, usize::MAX);
                 self.add_local(conn, &subscription, client, durable);
                 self.filters.entry(conn).or_default().insert(subscription.filter);
                 true
             }
             LocalChange::AddAll { subscriptions, client, durable } => {
-                for subscription in subscriptions.iter() {
-                    self.add_local(conn, subscription, client, durable);
-                }
-                let mut filters =
-                    subscriptions.iter().map(|subscription| subscription.filter.clone()).collect();
-                self.filters.entry(conn).or_default().append(&mut filters);
+                self.resume(conn, subscriptions, client, durable);
                 true
+            }
+            LocalChange::Index => {
+                self.index(conn, RESUMED_AT_ONCE_MAX);
+                false
             }
             // What they mean is known to whoever knows the other nodes: see `fence` and `mark`.
             LocalChange::Resumed | LocalChange::Mark(_) => false,
-            LocalChange::Remove(filter) => self.remove_local(conn, &filter),
+            LocalChange::Remove(filter) => {
+                self.index(conn, usize::MAX);
+                self.remove_local(conn, &filter)
+            }
             LocalChange::RemoveAll => {
                 self.fences.remove(&conn);
                 self.marks.remove(&conn);
-                self.remove_connection(conn)
+                self.unindexed.remove(&conn).is_some() | self.remove_connection(conn)
             }
         };
         if changed {
@@ -207,7 +236,7 @@ impl Routing {
     /// Local subscriptions of all connections.
     #[must_use]
     pub fn local_subscriptions(&self) -> usize {
-        self.filters.values().map(BTreeSet::len).sum()
+        self.filters.values().map(BTreeSet::len).chain(self.unindexed.values().map(Unindexed::len)).sum()
     }
 
     /// Subscriptions of a connection of this node, in byte order of the filters.
@@ -217,15 +246,10 @@ impl Routing {
             let shared = filter.is_shared();
             let all = if shared { self.share_members.get(filter) } else { self.local.get(filter.as_str()) }?;
             let found = all.iter().find(|subscription| subscription.conn == conn)?;
-            Some(OwnSubscription {
-                filter: filter.clone(),
-                qos: found.qos,
-                no_local: found.no_local,
-                retain_as_published: found.retain_as_published,
-                identifier: found.identifier,
-            })
+            Some(found.own(filter.clone()))
         };
-        self.filters.get(&conn).into_iter().flatten().filter_map(own).collect()
+        let rest = self.unindexed.get(&conn).into_iter().flat_map(Unindexed::subscriptions);
+        self.filters.get(&conn).into_iter().flatten().filter_map(own).chain(rest).collect()
     }
 
     /// Local subscriptions of sessions that end with their connection: no partition knows them.
@@ -258,6 +282,7 @@ impl Routing {
         partitions.dedup();
         let mut found = Vec::new();
         self.local.match_topic(topic, |subscriptions| found.extend_from_slice(subscriptions));
+        self.unindexed.values().for_each(|rest| rest.match_topic(topic, &mut found));
         // By identifier last, so that the answer depends on the subscriptions alone.
         found.sort_unstable_by_key(|subscription| {
             (subscription.conn, subscription.identifier, subscription.qos)
@@ -439,15 +464,7 @@ impl Routing {
     }
 
     fn add_local(&mut self, conn: ConnId, subscription: &SubscribeFilter, client: u64, durable: bool) {
-        let new = LocalSubscription {
-            conn,
-            client,
-            qos: subscription.options.qos,
-            no_local: subscription.options.no_local,
-            retain_as_published: subscription.options.retain_as_published,
-            identifier: subscription.identifier,
-            durable,
-        };
+        let new = LocalSubscription::new(conn, subscription, client, durable);
         let subscribers = if subscription.filter.is_shared() {
             self.share_members.entry(&subscription.filter)
         } else {

@@ -85,15 +85,16 @@ impl<Op> Default for NodeStream<Op> {
 impl<Op> NodeStream<Op> {
     /// Appends a command; returns its number.
     pub fn push(&mut self, command: Bytes, op: Op) -> StreamSeq {
-        self.push_unhurried(command, op);
+        let seq = self.push_unhurried(command, op);
         self.hurry();
-        StreamSeq(self.due)
+        seq
     }
 
     /// Appends a command that nobody waits for. It leaves with the next one, or after [`NodeStream::hurry`].
-    pub fn push_unhurried(&mut self, command: Bytes, op: Op) {
+    pub fn push_unhurried(&mut self, command: Bytes, op: Op) -> StreamSeq {
         self.bytes += command.len();
         self.queue.push_back((command, op));
+        StreamSeq(self.applied + self.queue.len() as u64)
     }
 
     /// Lets all commands leave.
@@ -306,9 +307,14 @@ impl OutboxStream {
         StreamSeq(self.applied)
     }
 
+    /// Whether the destination has applied more than the group knows.
+    pub fn has_unreported(&self) -> bool {
+        self.applied > self.reported
+    }
+
     /// Whether [`OutboxStream::take_news`] has some.
     pub fn has_news(&self, awaited: Awaited) -> bool {
-        self.applied > self.reported
+        self.has_unreported()
             && self.step.is_none_or(|step| step.applied.max(awaited.applied.0) > self.reported)
     }
 

@@ -3,16 +3,15 @@
 //! Owns: what can come out of a group. Does not: carry it out.
 //! Invariants: the effects of an entry, and their order, are the same on every replica.
 
-use std::sync::Arc;
-
 use quorate_codec::{PacketId, QoS, ReasonCode, Text};
 
-use crate::command::{SessionExpiry, SubscribeFilter};
+use crate::command::SessionExpiry;
 use crate::ids::{
     BackupId, DeliverySeq, Epoch, GroupId, Incarnation, MessagePosition, MessageRef, NodeId, Owner,
     SessionId, ShareVersion, StreamId, StreamSeq,
 };
 use crate::resource::{EventOutcome, Verdict};
+use crate::subscription_list::SubscriptionList;
 
 /// Something to be done because an entry was applied.
 #[derive(Clone, PartialEq, Debug)]
@@ -184,7 +183,7 @@ pub enum Reply {
         /// all must be closed before CONNACK. At most `DISPLACED_MAX` + 1.
         previous: Vec<Owner>,
         /// Subscriptions of a resumed session, for the owner's direct deliveries.
-        subscriptions: Arc<[SubscribeFilter]>,
+        subscriptions: SubscriptionList,
         /// Delivery sequence of the first message that will come on this connection.
         next_delivery: DeliverySeq,
         /// Session expiry in force (capped by the server's limit).

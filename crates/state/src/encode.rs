@@ -18,9 +18,10 @@ use crate::ids::{
     BackupId, Epoch, GroupId, Incarnation, LogIndex, NodeId, Owner, SessionId, StreamSeq, WillId,
 };
 use crate::once::Once;
-use crate::reply::{expiry, owner, put_expiry, put_owner, put_subscribe_filter, subscribe_filter};
+use crate::reply::{expiry, owner, put_expiry, put_owner};
 use crate::resource::{MessageClaim, ResourceEvent};
 use crate::site::Origin;
+use crate::subscription_list::{put_subscribe_filter, subscribe_filter};
 use crate::wire::{DecodeError, Reader, put_count, put_optional_u32, put_text, qos_bits, qos_of_bits};
 
 pub(crate) mod definitions;

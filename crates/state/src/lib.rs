@@ -52,6 +52,7 @@ mod session;
 mod share;
 mod stream;
 mod subscription;
+mod subscription_list;
 mod taken;
 #[cfg(test)]
 mod testing;
@@ -75,5 +76,6 @@ pub use partition::{
 };
 pub use record::RestoreError;
 pub use retained::{RetainedItem, RetainedLook, RetainedSlice, TopicUsage};
+pub use subscription_list::SubscriptionList;
 pub use topic_trie::TopicTrie;
 pub use wire::DecodeError;

@@ -5,7 +5,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_codec::Text;
 
-use crate::command::{SessionExpiry, SubscribeFilter};
+use crate::command::SessionExpiry;
 use crate::effect::{Reply, SubscribeResult};
 use crate::flow::{position, put_position};
 use crate::ids::{
@@ -13,7 +13,8 @@ use crate::ids::{
     ShareVersion, StreamSeq,
 };
 use crate::resource::{EventOutcome, Verdict};
-use crate::wire::{DecodeError, Reader, options_byte, put_count, put_optional_u32, put_text};
+use crate::subscription_list::SubscriptionList;
+use crate::wire::{DecodeError, Reader, put_count, put_text};
 
 const REJECTED: u8 = 1;
 const CONNECTED: u8 = 2;
@@ -68,8 +69,7 @@ impl Reply {
                 previous.iter().for_each(|owner| put_owner(out, *owner));
                 out.put_u64_le(next_delivery.0);
                 put_expiry(out, *expiry);
-                put_count(out, subscriptions.len());
-                subscriptions.iter().for_each(|filter| put_subscribe_filter(out, filter));
+                subscriptions.put(out);
                 out.put_u64_le(version.0);
             }
             Self::Subscribed(results) => {
@@ -124,9 +124,7 @@ impl Reply {
     /// # Errors
     /// When the bytes are not exactly one reply.
     pub fn decode(data: &Bytes) -> Result<Self, DecodeError> {
-        // One copy for all filters of a session: they must not keep a link's buffer in memory.
-        let data = Bytes::copy_from_slice(data);
-        let mut reader = Reader::new(&data);
+        let mut reader = Reader::new(data);
         let reply = Self::read(&mut reader)?;
         reader.done()?;
         Ok(reply)
@@ -203,20 +201,14 @@ impl Reply {
         }
         let next_delivery = DeliverySeq(reader.u64()?);
         let expiry = expiry(reader)?;
-        let mut subscriptions = Vec::new();
-        for _ in 0..reader.length()? {
-            let SubscribeFilter { filter, options, identifier } = subscribe_filter(reader)?;
-            // The name of a share group may outlive the connection of its first member.
-            let filter = if filter.is_shared() { filter.copied() } else { filter };
-            subscriptions.push(SubscribeFilter { filter, options, identifier });
-        }
+        let subscriptions = SubscriptionList::read(reader)?;
         let version = ShareVersion(reader.u64()?);
         Ok(Self::Connected {
             session,
             epoch,
             session_present,
             previous,
-            subscriptions: subscriptions.into(),
+            subscriptions,
             next_delivery,
             expiry,
             version,
@@ -230,19 +222,6 @@ impl Reply {
     pub(crate) fn refused(why: &'static str) -> Self {
         Self::Refused(crate::wire::text_of(why))
     }
-}
-
-/// Kept here because both commands and replies carry these.
-pub(crate) fn put_subscribe_filter(out: &mut BytesMut, filter: &SubscribeFilter) {
-    put_text(out, filter.filter.as_str());
-    out.put_u8(options_byte(filter.options));
-    put_optional_u32(out, filter.identifier);
-}
-
-pub(crate) fn subscribe_filter(reader: &mut Reader<'_>) -> Result<SubscribeFilter, DecodeError> {
-    let filter = reader.topic_filter()?;
-    let options = reader.options()?;
-    Ok(SubscribeFilter { filter, options, identifier: reader.optional_u32()? })
 }
 
 pub(crate) fn put_owner(out: &mut BytesMut, owner: Owner) {

@@ -27,6 +27,7 @@ use crate::inflight::Inflight;
 use crate::joined_shares::JoinedShares;
 use crate::queue::{Queue, Queued};
 use crate::reply::{expiry, owner, put_expiry, put_owner};
+use crate::subscription_list::SubscriptionList;
 use crate::will::{HeldWill, message_ref, put_message_ref};
 use crate::wire::{DecodeError, Reader, put_text};
 
@@ -163,6 +164,12 @@ impl Session {
             identifier: subscription.identifier,
         })
         .collect()
+    }
+
+    pub(crate) fn subscription_list(&self) -> SubscriptionList {
+        SubscriptionList::new(
+            self.subscriptions.iter().map(|(filter, one)| (filter, one.options, one.identifier)),
+        )
     }
 
     pub(crate) fn encode(&self, out: &mut BytesMut) {

@@ -6,14 +6,13 @@
 //! Limits: CLIENT_ID_BYTES_MAX, `ClientConfig::session_expiry_max_s`. Spec: MQTT 5, 3.1 and 3.2.
 
 use core::time::Duration;
-use std::sync::Arc;
 
 use quorate_access::Mode;
 use quorate_codec::{Connect, ProtocolVersion, ReasonCode, Text};
 use quorate_connection::Accept;
-use quorate_state::command::{SessionExpiry, SubscribeFilter};
+use quorate_state::command::SessionExpiry;
 use quorate_state::hash::client_hash;
-use quorate_state::{Message, Owner, Will};
+use quorate_state::{Message, Owner, SubscriptionList, Will};
 
 use super::claim::Claim;
 use super::limits::CLIENT_ID_BYTES_MAX;
@@ -165,7 +164,7 @@ impl Client {
         session_present: &Durable<bool>,
         (session, lineage): (DurableSession, Option<Box<Lineage>>),
         expiry: SessionExpiry,
-        subscriptions: Arc<[SubscribeFilter]>,
+        subscriptions: SubscriptionList,
         out: &mut ClientOutput,
         now: Duration,
     ) {

@@ -10,11 +10,11 @@
 //! OUTPUT_BYTES_MAX for a client that does not read. Spec: MQTT 5, 3.3.2.3.3, 4.3, 4.4, 4.9.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_codec::{PacketId, PublishQoS, QoS};
-use quorate_connection::{Delivery, NotSent, PacketIdMap};
+use quorate_connection::{Delivery, NotSent, PacketIdMap, ThinDeque};
 use quorate_state::Message;
 use quorate_state::effect::DropReason;
 
@@ -29,12 +29,12 @@ use crate::edge::{ClientOutput, DirectDelivery, DirectMessage, SessionDelivery};
 #[derive(Debug, Default)]
 pub(super) struct Outgoing {
     /// QoS 1 messages of a transient session.
-    queue: VecDeque<Queued>,
+    queue: ThinDeque<Queued>,
     queue_bytes: usize,
     packet_ids: PacketIds,
     /// Messages of the partition that found the window full. The partition keeps to the same window, so this holds only
     /// what was prefetched, and what others took of it: direct messages of a transient session, or an earlier connection with a larger one.
-    waiting: VecDeque<SessionDelivery>,
+    waiting: ThinDeque<SessionDelivery>,
     /// Set while live messages wait behind retained ones. Boxed, because an idle connection has none.
     deferred: Option<Box<Deferred>>,
 }
@@ -92,12 +92,11 @@ impl Outgoing {
         if deferred.until().is_none() { deferred.pop() } else { self.pop_excess(config) }
     }
 
-    /// Gives back the room that prefetched and inflight messages had.
+    /// Gives back the room that queued, prefetched and inflight messages had.
     pub(super) fn release_buffers(&mut self) {
         self.packet_ids.in_use.release_buffer();
-        if self.waiting.is_empty() {
-            self.waiting = VecDeque::new();
-        }
+        self.queue.release_buffer();
+        self.waiting.release_buffer();
     }
 
     /// Forgets everything; how many messages that were.

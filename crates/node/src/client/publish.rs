@@ -15,7 +15,6 @@
 //! Limits: PUBLISHES_PENDING_MAX, PRESSED_PAUSE. Spec: MQTT 5, 3.3 to 3.7, 4.3.
 
 use core::time::Duration;
-use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
@@ -23,7 +22,7 @@ use quorate_access::DeniedV3;
 use quorate_codec::{
     PacketId, ProtocolVersion, Publish, PublishProperties, QoS, ReasonCode, Text, TopicName,
 };
-use quorate_connection::{Connection, PublishToken};
+use quorate_connection::{Connection, PublishToken, ThinDeque};
 use quorate_state::effect::DropReason;
 use quorate_state::{Command, GroupId, Message, PublishTarget};
 
@@ -44,15 +43,15 @@ pub(super) struct Publishing {
     /// Number of the last publish that went to a partition or had to wait for one.
     last: PublishNumber,
     /// Publishes of QoS 1 and 2 that were routed, in order; numbers grow.
-    pending: VecDeque<Pending>,
+    pending: ThinDeque<Pending>,
     /// Publishes of QoS 1 and 2 that arrived while fenced, in order: the routes may be stale. And those of MQTT 3 that came while
     /// there was no room, or while their publisher was too far ahead of its quota.
-    held: VecDeque<(Publish, TopicName, PublishToken)>,
+    held: ThinDeque<(Publish, TopicName, PublishToken)>,
     /// Requests to the node that nobody could make up for if this node were lost already: each leaves when the request for the lease that
     /// it needs is granted. Also the notes of a worker, and what must not overtake them.
-    unsent: VecDeque<(RequestNumber, ClientRequest)>,
+    unsent: ThinDeque<(RequestNumber, ClientRequest)>,
     /// PUBACKs, PUBRECs and PUBCOMPs that wait for nothing but the lease, in order.
-    answers: VecDeque<(RequestNumber, Answer)>,
+    answers: ThinDeque<(RequestNumber, Answer)>,
     /// PUBRELs of a durable session without PUBCOMP.
     releasing: usize,
     cache: RouteCache,
@@ -121,6 +120,13 @@ impl Publishing {
     pub(super) fn waits_for_lease(&self) -> bool {
         let pending = self.pending.front().is_some_and(|first| first.outstanding == 0);
         pending || !self.held.is_empty() || !self.answers.is_empty() || !self.unsent.is_empty()
+    }
+
+    pub(super) fn release_buffers(&mut self) {
+        self.pending.release_buffer();
+        self.held.release_buffer();
+        self.unsent.release_buffer();
+        self.answers.release_buffer();
     }
 
     /// Drops everything: nothing will be acknowledged any more.

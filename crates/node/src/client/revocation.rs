@@ -41,7 +41,7 @@ impl Client {
         } else {
             let news =
                 lapsed.filter(|filter| before.is_none_or(|before| before.subscribe(filter).is_allowed()));
-            out.denials.extend(news.filter_map(|filter| self.gate.subscription_denial(filter)));
+            out.denials.extend(news.filter_map(|filter| self.gate.subscription_denial(&filter)));
         }
     }
 
@@ -53,9 +53,9 @@ impl Client {
         self.revocation.is_due = false;
         let mut filters: Vec<TopicFilter> = Vec::new();
         for filter in self.subscribing.filters() {
-            if let Some(denial) = self.gate.subscription_denial(filter).filter(|denial| denial.enforced) {
+            if let Some(denial) = self.gate.subscription_denial(&filter).filter(|denial| denial.enforced) {
                 out.denials.push(denial);
-                filters.push(filter.clone());
+                filters.push(filter);
             }
         }
         if filters.is_empty() {

@@ -11,23 +11,29 @@
 //! See: docs/decisions/0044-subscribe-behind-marks.md.
 
 use core::time::Duration;
-use std::collections::{BTreeSet, VecDeque};
-use std::sync::Arc;
+use std::collections::BTreeSet;
 
 use quorate_codec::{PacketId, QoS, ReasonCode, Subscribe, TopicFilter, Unsubscribe};
+use quorate_connection::ThinDeque;
+use quorate_state::SubscriptionList;
 use quorate_state::command::SubscribeFilter;
 
 use super::Client;
 use super::limits::MARKS_WAIT_MAX;
 use super::system::wants_values;
 use crate::edge::{ClientOutput, ClientRequest, LocalChange};
+use crate::limits::RESUMED_AT_ONCE_MAX;
 
 /// Subscriptions and what waits for the cluster.
 #[derive(Debug, Default)]
 pub(super) struct Subscribing {
     /// Filters in the local table.
     filters: BTreeSet<TopicFilter>,
-    subscribes: VecDeque<PendingSubscribe>,
+    /// Stands in for `filters` until one is added or removed.
+    resumed: SubscriptionList,
+    /// How many of the resumed subscriptions the local table has yet to index, at most.
+    unindexed: usize,
+    subscribes: ThinDeque<PendingSubscribe>,
     /// UNSUBSCRIBE packets without UNSUBACK.
     unsubscribes: usize,
     /// Their filters.
@@ -81,8 +87,29 @@ impl Subscribing {
     }
 
     /// The filters of the session.
-    pub(super) fn filters(&self) -> impl Iterator<Item = &TopicFilter> {
-        self.filters.iter()
+    pub(super) fn filters(&self) -> impl Iterator<Item = TopicFilter> {
+        self.filters.iter().cloned().chain(self.resumed.iter().map(|subscription| subscription.filter))
+    }
+
+    /// To be called before `filters` is searched or changed.
+    fn unpack(&mut self) {
+        if !self.resumed.is_empty() {
+            self.filters = self.filters().collect();
+            self.resumed = SubscriptionList::default();
+        }
+    }
+
+    /// Has the local table index more of the resumed subscriptions, unless it has other work. Returns whether some are left.
+    pub(super) fn index_more(&mut self, out: &mut ClientOutput) -> bool {
+        if self.unindexed > 0 && out.local.is_empty() {
+            self.unindexed = self.unindexed.saturating_sub(RESUMED_AT_ONCE_MAX);
+            out.local.push(LocalChange::Index);
+        }
+        self.unindexed > 0
+    }
+
+    pub(super) fn release_buffers(&mut self) {
+        self.subscribes.release_buffer();
     }
 
     /// Whether an UNSUBSCRIBE of the client waits for the cluster.
@@ -92,7 +119,7 @@ impl Subscribing {
 
     /// Whether there is anything of the connection in the routing table.
     pub(super) fn is_known_outside(&self) -> bool {
-        !self.filters.is_empty() || self.last_mark > 0
+        !self.filters.is_empty() || !self.resumed.is_empty() || self.last_mark > 0
     }
 
     /// Until when a SUBSCRIBE waits for marks at most; `None` when none does.
@@ -139,15 +166,10 @@ impl Subscribing {
 
 impl Client {
     /// The session has these subscriptions from before.
-    pub(super) fn resume_subscriptions(
-        &mut self,
-        subscriptions: Arc<[SubscribeFilter]>,
-        out: &mut ClientOutput,
-    ) {
-        // They come in order, so the set is built without a search for each.
-        let mut filters = subscriptions.iter().map(|subscription| subscription.filter.clone()).collect();
-        self.subscribing.filters.append(&mut filters);
+    pub(super) fn resume_subscriptions(&mut self, subscriptions: SubscriptionList, out: &mut ClientOutput) {
         if !subscriptions.is_empty() {
+            self.subscribing.resumed = subscriptions.clone();
+            self.subscribing.unindexed = subscriptions.len().saturating_sub(RESUMED_AT_ONCE_MAX);
             let (client, durable) = (self.client_hash, !self.is_transient());
             out.local.push(LocalChange::AddAll { subscriptions, client, durable });
         }
@@ -177,6 +199,7 @@ impl Client {
 
     /// SUBSCRIBE was read.
     pub(super) fn subscribe(&mut self, subscribe: &Subscribe, out: &mut ClientOutput, now: Duration) {
+        self.subscribing.unpack();
         let is_first = self.subscribing.filters.is_empty();
         let mut verdicts = Vec::with_capacity(subscribe.filters.len());
         let mut asked = Vec::with_capacity(subscribe.filters.len());
@@ -282,6 +305,7 @@ impl Client {
     }
 
     pub(super) fn remove_local(&mut self, filter: &TopicFilter, out: &mut ClientOutput) {
+        self.subscribing.unpack();
         if self.subscribing.filters.remove(filter) {
             out.local.push(LocalChange::Remove(filter.clone()));
         }

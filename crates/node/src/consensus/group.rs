@@ -340,6 +340,11 @@ impl Group {
         self.jitter.is_heir = is_heir;
     }
 
+    /// Whether the leader's heartbeat is overdue.
+    pub fn misses_heartbeat(&self) -> bool {
+        self.raw.raft.election_elapsed > limits::QUIET_HEARTBEAT_TICKS
+    }
+
     /// One Raft tick, which has this number on this node.
     pub fn tick(&mut self, number: usize, now: Duration) {
         self.reprobed.clear();
@@ -357,8 +362,9 @@ impl Group {
         let earlier = self.raw.raft.msgs.len();
         self.raw.tick();
         self.withdraw(earlier, |message| message.get_msg_type() == MessageType::MsgHeartbeat);
-        let every = if self.is_quiet() { limits::QUIET_HEARTBEAT_TICKS } else { limits::HEARTBEAT_TICKS };
-        if number.is_multiple_of(every) {
+        if number.is_multiple_of(limits::QUIET_HEARTBEAT_TICKS)
+            || (number.is_multiple_of(limits::HEARTBEAT_TICKS) && !self.is_quiet())
+        {
             self.raw.ping();
         }
         let raft = &self.raw.raft;
@@ -726,6 +732,11 @@ impl Group {
         self.leading.as_ref().is_some_and(|leading| leading.term == term)
             && self.applied() == self.committed()
             && self.raw.raft.prs().has_quorum(&[self.me.0, member.0].into_iter().collect())
+    }
+
+    /// Whether [`Group::persisted`] has something to release.
+    pub fn waits_for_disk(&self) -> bool {
+        !self.unpersisted.is_empty()
     }
 
     /// Readies up to this ticket are on disk.

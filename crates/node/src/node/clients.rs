@@ -13,8 +13,8 @@ use quorate_state::command::{Command, SessionExpiry, SubscribeFilter};
 use quorate_state::control::PREFETCH_LEVEL;
 use quorate_state::hash::{client_hash, partition_of_client};
 use quorate_state::{
-    ConnId, DeliverySeq, Epoch, GroupId, Incarnation, NodeId, Owner, Reply, SessionId, ShareVersion,
-    StreamId, StreamSeq, Voucher, WillId,
+    CONTROL, ConnId, DeliverySeq, Epoch, GroupId, Incarnation, NodeId, Owner, Reply, SessionId, ShareVersion,
+    StreamId, StreamSeq, SubscriptionList, Voucher, WillId,
 };
 
 use super::Node;
@@ -86,6 +86,7 @@ enum End {
 
 impl Node {
     pub(super) fn client_request(&mut self, conn: ConnId, request: ClientRequest, now: Duration) {
+        self.route_resumed();
         match request {
             // Unanswered, so the client sends it again when it has reconnected.
             ClientRequest::Publish { .. }
@@ -164,7 +165,8 @@ impl Node {
         let Some(connection) = self.connections.all.get_mut(&conn) else { return };
         connection.note_acknowledgement(self.now);
         if connection.may_gather_acknowledgements() {
-            return self.push_unhurried(group, &command, op);
+            self.push_unhurried(group, &command, op);
+            return;
         }
         let wants_prefetch = connection.wants_prefetch();
         self.push(group, &command, op);
@@ -483,7 +485,7 @@ impl Node {
         conn: ConnId,
         session_present: Durable<bool>,
         expiry: SessionExpiry,
-        subscriptions: Arc<[SubscribeFilter]>,
+        subscriptions: SubscriptionList,
         version: ShareVersion,
     ) {
         let Some(connection) = self.connections.all.get_mut(&conn) else { return };
@@ -491,10 +493,9 @@ impl Node {
         connection.open = true;
         let early = std::mem::take(&mut connection.early);
         let (group, lineage) = (connection.group, connection.lineage.take());
-        let awaits_retained = |subscription: &&SubscribeFilter| {
-            connection.is_flow && subscription.options.retain_handling == RetainHandling::Always
-        };
-        let seeds: Vec<SubscribeFilter> = subscriptions.iter().filter(awaits_retained).cloned().collect();
+        let of_flow = subscriptions.iter().take_while(|_| connection.is_flow);
+        let seeds: Vec<SubscribeFilter> =
+            of_flow.filter(|one| one.options.retain_handling == RetainHandling::Always).collect();
         self.resume_local_routes(conn, &subscriptions);
         self.rejoin_shares(conn, &subscriptions, version);
         self.client(
@@ -559,6 +560,10 @@ impl Node {
         };
         let needs: Vec<(StreamId, StreamSeq)> =
             filters.iter().map(|subscription| self.add_local_route(conn, subscription)).collect();
+        // The partition will announce routes too. If this node leads it or control, both reach control together, and share one entry.
+        if !held.durable || !(self.leads.contains(&CONTROL) || self.leads.contains(&group)) {
+            self.send_routes();
+        }
         // The partition has all subscriptions of a durable session, and the shared ones of a transient session.
         let mut replicated = filters.clone();
         replicated.retain(|subscription| held.durable || subscription.filter.is_shared());
@@ -583,6 +588,7 @@ impl Node {
         proof: Durable<()>,
         reply: Option<Reply>,
     ) {
+        self.send_routes();
         let Subscribing { conn, packet_id, filters, existed, mut needs } = subscribing;
         let (Some(Reply::Subscribed(results)), Some((_, held))) = (reply, self.held(conn)) else {
             self.lost_session(conn);

@@ -9,12 +9,13 @@
 use core::time::Duration;
 use std::collections::HashMap; // lookup only
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use quorate_codec::{PacketId, ReasonCode, TopicFilter};
 use quorate_state::command::{RouteTarget, SessionExpiry, SubscribeFilter};
 use quorate_state::limits::PREFETCH_MAX;
-use quorate_state::{ConnId, DeliverySeq, Epoch, GroupId, NodeId, Owner, SessionId, ShareVersion, StreamSeq};
+use quorate_state::{
+    ConnId, DeliverySeq, Epoch, GroupId, NodeId, Owner, SessionId, ShareVersion, StreamSeq, SubscriptionList,
+};
 
 use super::barrier::Announcement;
 use super::lingering::Lingering;
@@ -42,7 +43,7 @@ pub(super) struct Pending {
     pub(super) wills: Option<AwaitedWills>,
     pub(super) session_present: Durable<bool>,
     pub(super) expiry: SessionExpiry,
-    pub(super) subscriptions: Arc<[SubscribeFilter]>,
+    pub(super) subscriptions: SubscriptionList,
     /// For the joins of the shared ones among them.
     pub(super) version: ShareVersion,
 }
@@ -139,6 +140,10 @@ pub(super) struct Connections {
     pub(super) all: BTreeMap<ConnId, Box<Connection>>,
     pub(super) routes: HashMap<(TopicFilter, RouteTarget), LocalRoute>,
     pub(super) lingering: Lingering,
+    /// Large sessions that were just resumed, and whose filters are not in `routes` yet.
+    pub(super) unrouted: Vec<(ConnId, SubscriptionList)>,
+    /// A turn has ended since then.
+    pub(super) unrouted_is_due: bool,
     pub(super) subscribes: Subscribes,
     /// What partitions said of the first filters of a packet with many.
     pub(super) parts: Parts,
@@ -188,6 +193,7 @@ impl Connections {
         }
         self.awaited.clear();
         self.routes.clear();
+        self.unrouted.clear();
         self.lingering = Lingering::default();
         self.subscribes = Subscribes::default();
         self.parts.clear();

@@ -217,6 +217,16 @@ impl Node {
         group.leader().map(|leader| leader != self.id && self.election_rank(group, leader) == 0)
     }
 
+    /// Tells each group whether this node is its heir. Without a leader, it stays as it was.
+    pub(super) fn note_heirs(&mut self) {
+        let heirs: Vec<Option<bool>> = self.groups.values().map(|group| self.is_heir(group)).collect();
+        for (group, is_heir) in self.groups.values_mut().zip(heirs) {
+            if let Some(is_heir) = is_heir {
+                group.set_heir(is_heir);
+            }
+        }
+    }
+
     /// Who is to lead a group when its leader goes.
     pub(super) fn heir(&self, group: &Group) -> Option<NodeId> {
         let leader = group.leader();

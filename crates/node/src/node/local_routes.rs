@@ -10,17 +10,17 @@ use std::collections::BTreeMap;
 
 use quorate_codec::{QoS, TopicFilter};
 use quorate_state::command::{Command, RouteTarget, SubscribeFilter};
-use quorate_state::{CONTROL, ConnId, NodeId, StreamId, StreamSeq};
+use quorate_state::{CONTROL, ConnId, NodeId, StreamId, StreamSeq, SubscriptionList};
 
 use super::Node;
 use super::barrier::Announcement;
 use super::clients::Op;
 use super::connection::{Connection, LocalRoute};
-use crate::limits::{ROUTE_LINGER, ROUTES_ENDED_PER_TICK_MAX, ROUTES_LINGERING_MAX};
+use crate::limits::{RESUMED_AT_ONCE_MAX, ROUTE_LINGER, ROUTES_ENDED_PER_TICK_MAX, ROUTES_LINGERING_MAX};
 
 impl Node {
     /// Counts a subscription's filter for a connection; announces the route when it is the node's first. Gives the
-    /// position of the announcement.
+    /// position of the announcement, which leaves with [`Node::send_routes`] at the latest.
     pub(super) fn add_local_route(&mut self, conn: ConnId, subscription: &SubscribeFilter) -> Announcement {
         let stream = StreamId::Node(self.id, self.incarnation);
         let filter = &subscription.filter;
@@ -36,12 +36,31 @@ impl Node {
         (stream, seq)
     }
 
-    /// The same for all subscriptions that a connection finds in its session. They come in order, so its table is built without a search
-    /// for each.
-    pub(super) fn resume_local_routes(&mut self, conn: ConnId, subscriptions: &[SubscribeFilter]) {
+    /// The same for all subscriptions that a connection finds in its session. Many of them wait until its CONNACK has left the node, unless
+    /// they are a flow's, which subscribes again in the same turn.
+    pub(super) fn resume_local_routes(&mut self, conn: ConnId, subscriptions: &SubscriptionList) {
+        let is_flow = self.connections.all.get(&conn).is_some_and(|connection| connection.is_flow);
+        if is_flow || subscriptions.len() <= RESUMED_AT_ONCE_MAX {
+            self.add_local_routes(conn, subscriptions);
+        } else {
+            self.connections.unrouted.push((conn, subscriptions.clone()));
+        }
+    }
+
+    /// Counts the filters that have waited: in the next turn, and before any request of a client.
+    pub(super) fn route_resumed(&mut self) {
+        for (conn, subscriptions) in std::mem::take(&mut self.connections.unrouted) {
+            self.add_local_routes(conn, &subscriptions);
+        }
+    }
+
+    /// The subscriptions come in order, so the connection's table is built without a search for each.
+    fn add_local_routes(&mut self, conn: ConnId, subscriptions: &SubscriptionList) {
         let Some(connection) = self.connections.all.get(&conn) else { return };
-        let route =
-            |resumed: &SubscribeFilter| (resumed.filter.clone(), target_of(self.id, connection, resumed));
+        let route = |resumed: SubscribeFilter| {
+            let target = target_of(self.id, connection, &resumed);
+            (resumed.filter, target)
+        };
         let mut filters: BTreeMap<TopicFilter, RouteTarget> = subscriptions.iter().map(route).collect();
         let qos0 = RouteTarget::NodeQos0(self.id);
         let may_linger = filters.iter().filter(|(_, target)| **target == qos0).map(|(filter, _)| filter);
@@ -56,6 +75,12 @@ impl Node {
             connection.reports_at_once |= filters.keys().any(TopicFilter::is_shared);
             connection.filters.append(&mut filters);
         }
+        self.send_routes();
+    }
+
+    /// Lets the announcements leave that wait for company.
+    pub(super) fn send_routes(&mut self) {
+        self.streams.entry(CONTROL).or_default().hurry();
     }
 
     /// The connection has no such subscription any longer. Gives whether it had.
@@ -103,7 +128,7 @@ impl Node {
         }
         // The route may outlive the connection, whose filters share their storage.
         let kept = (route.0.copied(), target);
-        let seq = self.push(CONTROL, &Command::RouteAdd { filter: route.0, target }, Op::Quiet);
+        let seq = self.push_unhurried(CONTROL, &Command::RouteAdd { filter: route.0, target }, Op::Quiet);
         self.connections.routes.insert(kept, LocalRoute { count: 1, seq });
         seq
     }

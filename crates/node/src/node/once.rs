@@ -95,8 +95,8 @@ impl Node {
     pub(super) fn tick_identified(&mut self) {
         let counts = self
             .groups
-            .iter()
-            .filter_map(|(id, group)| Some((*id, group.machine().partition()?.counts().once_identifiers)));
+            .values()
+            .filter_map(|group| Some((group.id(), group.machine().partition()?.counts().once_identifiers)));
         self.identified.held = counts.filter(|(_, count)| *count > 0).collect();
         self.identified.total = self.identified.held.values().sum();
         for ((group, to), waiting) in std::mem::take(&mut self.identified.unstored) {

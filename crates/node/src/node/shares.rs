@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use quorate_codec::{QoS, ReasonCode, TopicFilter};
 use quorate_state::command::{Command, ShareMember, SubscribeFilter};
 use quorate_state::hash::partition_of_share;
-use quorate_state::{ConnId, GroupId, Reply, ShareInfo, ShareVersion, StreamId};
+use quorate_state::{ConnId, GroupId, Reply, ShareInfo, ShareVersion, StreamId, SubscriptionList};
 
 use super::Node;
 use super::clients::Op;
@@ -76,12 +76,12 @@ impl Node {
     pub(super) fn rejoin_shares(
         &mut self,
         conn: ConnId,
-        subscriptions: &[SubscribeFilter],
+        subscriptions: &SubscriptionList,
         version: ShareVersion,
     ) {
-        for subscription in subscriptions {
-            if subscription.filter.is_shared() && subscription.options.qos != QoS::AtMostOnce {
-                self.join_share(conn, subscription.clone(), version, None);
+        for subscription in subscriptions.range(subscriptions.shared()) {
+            if subscription.options.qos != QoS::AtMostOnce {
+                self.join_share(conn, subscription, version, None);
             }
         }
     }

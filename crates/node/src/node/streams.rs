@@ -69,8 +69,8 @@ impl Node {
     }
 
     /// As [`Node::push`], for a command that can wait for the next one, or for the next tick.
-    pub(super) fn push_unhurried(&mut self, group: GroupId, command: &Command, op: Op) {
-        self.streams.entry(group).or_default().push_unhurried(encode(command), op);
+    pub(super) fn push_unhurried(&mut self, group: GroupId, command: &Command, op: Op) -> StreamSeq {
+        self.streams.entry(group).or_default().push_unhurried(encode(command), op)
     }
 
     /// Appends an encoded command.
@@ -149,7 +149,10 @@ impl Node {
     }
 
     fn send_outboxes(&mut self, now: Duration) {
-        let keys: Vec<(GroupId, GroupId)> = self.outboxes.keys().copied().collect();
+        let unapplied = self.outboxes.iter().filter(|((from, to), outbox)| {
+            self.groups.get(from).is_some_and(|group| outbox.applied() < group.machine().outbox_last(*to))
+        });
+        let keys: Vec<(GroupId, GroupId)> = unapplied.map(|(key, _)| *key).collect();
         for (from, to) in keys {
             let Some(leader) = self.reachable_leader(to) else { continue };
             let Some(outbox) = self.outboxes.get_mut(&(from, to)) else { continue };
@@ -225,7 +228,17 @@ impl Node {
                 || (id == CONTROL && !self.losses.unproposed.is_empty())
         };
         let waits = |group: &Group| group.may_propose(now) && (group.has_proposals(now) || news(group));
-        !self.disk.is_log_full() && self.leads.iter().filter_map(|id| self.groups.get(id)).any(waits)
+        !self.disk.is_log_full() && self.proposers().filter_map(|id| self.groups.get(&id)).any(waits)
+    }
+
+    /// The groups led here that may have something for an entry.
+    fn proposers(&self) -> impl Iterator<Item = GroupId> {
+        self.leads.iter().copied().filter(|&id| {
+            let mut outboxes = self.outboxes.range((id, CONTROL)..=(id, GroupId(u32::MAX)));
+            self.groups.is_awake(id)
+                || outboxes.any(|(_, outbox)| outbox.has_unreported())
+                || (id == CONTROL && !self.losses.unproposed.is_empty())
+        })
     }
 
     /// As leader: a piece of a stream arrives.
@@ -340,7 +353,7 @@ impl Node {
         if self.disk.is_log_full() {
             return;
         }
-        let leads: Vec<GroupId> = self.leads.iter().copied().collect();
+        let leads: Vec<GroupId> = self.proposers().collect();
         for id in leads {
             let Some(group) = self.groups.get_mut(&id) else { continue };
             let mut news: Vec<LeaderCommand> = self

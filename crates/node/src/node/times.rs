@@ -53,6 +53,9 @@ impl Node {
     /// The wall clock for a pass over all groups.
     pub(super) fn wall_time_for_pass(&mut self) -> Option<WallTime> {
         let wall = self.wall_time();
+        if self.wall_clock_is_new() {
+            self.groups.wake_all();
+        }
         self.wall_clock.counted = wall.is_some();
         wall
     }
@@ -83,7 +86,7 @@ impl Node {
     /// The others hear of groups whose time this node has just learned.
     pub(super) fn tell_time_news(&mut self) {
         let news: Vec<GroupId> =
-            self.groups.values_mut().filter_map(|group| group.take_time_news().then(|| group.id())).collect();
+            self.groups.awake_mut().filter_map(|group| group.take_time_news().then(|| group.id())).collect();
         if news.is_empty() {
             return;
         }

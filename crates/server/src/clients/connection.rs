@@ -8,11 +8,10 @@
 //! Limits: `CLIENT_OUTPUT_BYTES_MAX` of unsent output stops the reading and the taking of direct deliveries;
 //! `CLIENT_TURN_BYTES` moved without giving way; a packet above `LARGE_PACKET_BYTES` is read when there is room for all of it.
 
-use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,7 +21,7 @@ use quorate_access::Identity;
 use quorate_codec::{ReasonCode, announced_len};
 use quorate_config::PrincipalSource;
 use quorate_node::client::{
-    Attempt, Client, ClientConfig, CloseCause, Pressure, Principal, Reading, Timer, Verdict,
+    Attempt, Client, ClientConfig, CloseCause, Pressure, Principal, Reading, ThinDeque, Timer, Verdict,
 };
 use quorate_node::edge::{ClientEvent, ClientOutput, ClientRequest, DirectDelivery};
 use quorate_state::effect::DropReason;
@@ -52,7 +51,7 @@ use crate::status::metrics::causes::DisconnectCause;
 use crate::status::metrics::listeners::ListenerFigures;
 use crate::status::opentelemetry::connection_trace::ConnectionTrace;
 use crate::status::packet_trace::Watched;
-use crate::worker::drain::{Departure, DepartureCause};
+use crate::worker::drain::DepartureCause;
 use crate::worker::mailbox::Mailbox;
 
 /// A timer that is never due by itself.
@@ -129,6 +128,16 @@ fn refusal_of(client: &Client, out: &ClientOutput) -> Option<ReasonCode> {
     }
 }
 
+/// What the client wants done. It takes room only while the connection is awake.
+#[derive(Default)]
+struct Output(Option<Box<ClientOutput>>);
+
+impl Output {
+    fn get(&mut self) -> &mut ClientOutput {
+        self.0.get_or_insert_default()
+    }
+}
+
 struct ConnectionTask {
     shared: Arc<ClientContext>,
     mailbox: Arc<Mailbox>,
@@ -139,8 +148,8 @@ struct ConnectionTask {
     /// Bytes that are no whole packet yet, or that the client does not want yet.
     input: BytesMut,
     /// Direct deliveries taken out of the mailbox that wait for the socket.
-    waiting: VecDeque<DirectDelivery>,
-    out: ClientOutput,
+    waiting: ThinDeque<DirectDelivery>,
+    out: Output,
     /// Bytes read and written since this task last gave way.
     moved: usize,
     figures: Arc<ListenerFigures>,
@@ -198,8 +207,8 @@ impl ConnectionTask {
             transport,
             arrival: Some(arrival),
             input: BytesMut::new(),
-            waiting: VecDeque::new(),
-            out: ClientOutput::default(),
+            waiting: ThinDeque::default(),
+            out: Output::default(),
             moved: 0,
             departs: None,
             figures,
@@ -252,16 +261,15 @@ impl ConnectionTask {
     }
 
     async fn run(&mut self) -> io::Result<()> {
-        let mut departure = self.shared.drain.departure.subscribe();
-        self.heed(*departure.borrow_and_update());
-        // In a box, which keeps the task in a smaller class of the allocator.
-        let mut sleep = Box::pin(tokio::time::sleep(FAR));
+        self.heed_departure();
+        let mut sleep = pin!(tokio::time::sleep(FAR));
         // A list may have come between the handshake and the opening of the mailbox.
         self.check_certificate();
         self.arm(sleep.as_mut());
         loop {
             self.look_for_traces();
             if self.mailbox.take_nudge() {
+                self.heed_departure();
                 self.recheck();
             }
             self.handle_mailbox();
@@ -312,15 +320,13 @@ impl ConnectionTask {
                     self.progressed(progress);
                 }
                 () = sleep.as_mut() => self.timer_fired(),
-                Ok(()) = departure.changed() => {
-                    self.heed(*departure.borrow_and_update());
-                }
             }
         }
     }
 
-    /// Whether the connection may stay has changed.
-    fn heed(&mut self, departure: Departure) {
+    /// Looks whether the connection may stay.
+    fn heed_departure(&mut self) {
+        let departure = *self.shared.drain.departure.borrow();
         let conn = self.client.owner().conn;
         self.departs = departure.moment(conn);
         let must_go = departure.is_on() || self.shared.drain.is_passive();
@@ -378,19 +384,19 @@ impl ConnectionTask {
     }
 
     fn handle_event(&mut self, event: ClientEvent) {
-        let (client, out) = (&mut self.client, &mut self.out);
+        let (client, out) = (&mut self.client, self.out.get());
         self.shared.with_context(|context, now| client.handle_event(event, context, out, now));
     }
 
     fn handle_verdict(&mut self, verdict: Verdict) {
-        let (client, out) = (&mut self.client, &mut self.out);
+        let (client, out) = (&mut self.client, self.out.get());
         self.shared.with_context(|context, now| client.handle_verdict(verdict, context, out, now));
     }
 
     /// The definitions or a revocation list have changed. Every call of the client begins with a check of its rights.
     fn recheck(&mut self) {
         self.check_certificate();
-        let (client, out) = (&mut self.client, &mut self.out);
+        let (client, out) = (&mut self.client, self.out.get());
         self.shared.with_context(|context, now| client.handle_timeout(context, out, now));
         // A new or lower quota counts the open connections, but closes none.
         self.seat = self.connections_max().and_then(|_| self.seat_among(u64::MAX));
@@ -408,11 +414,12 @@ impl ConnectionTask {
 
     /// Counts the connection against its user's quota, if its request for a session is about to leave.
     fn take_seat(&mut self) {
-        let connects = self.out.requests.iter().any(|request| matches!(request, ClientRequest::Connect(_)));
+        let connects =
+            self.out.get().requests.iter().any(|request| matches!(request, ClientRequest::Connect(_)));
         let Some(max) = self.connections_max().filter(|_| connects) else { return };
         self.seat = self.seat_among(max);
         if self.seat.is_none() {
-            let (client, out) = (&mut self.client, &mut self.out);
+            let (client, out) = (&mut self.client, self.out.get());
             self.shared.with_context(|context, now| client.exceeds_connections(context, out, now));
             // In `report` it stays, and counts.
             self.seat = if self.client.is_closed() { None } else { self.seat_among(u64::MAX) };
@@ -421,7 +428,7 @@ impl ConnectionTask {
 
     fn check_certificate(&mut self) {
         if self.arrival.as_ref().is_some_and(|arrival| arrival.revocations.revokes(&arrival.origin.chain)) {
-            let (client, out) = (&mut self.client, &mut self.out);
+            let (client, out) = (&mut self.client, self.out.get());
             let why = "the client's certificate is revoked in client_crl_file";
             self.shared.with_context(|context, now| client.expel(why, context, out, now));
         }
@@ -432,12 +439,12 @@ impl ConnectionTask {
         // In MQTT 3 a denied PUBLISH closes the connection only after the answers to earlier ones.
         let may_close = |attempt| matches!(attempt, Attempt::Connect | Attempt::Will | Attempt::Publish);
         if let Some(last) =
-            self.out.denials.iter().rfind(|denial| denial.enforced && may_close(denial.attempt))
+            self.out.get().denials.iter().rfind(|denial| denial.enforced && may_close(denial.attempt))
         {
             self.denied = Some(last.why.as_str().into());
         }
         let (address, now) = (self.address.map(|address| address.ip()), wall_time());
-        for denial in self.out.denials.drain(..) {
+        for denial in self.out.get().denials.drain(..) {
             self.shared.access.refusals.note(denial, address, now, &self.shared.metrics.access);
         }
     }
@@ -453,7 +460,7 @@ impl ConnectionTask {
         let events = self.mailbox.take_events();
         if !events.is_empty() {
             let accepted_before = self.accepted;
-            let (client, out, metrics) = (&mut self.client, &mut self.out, &self.shared.metrics);
+            let (client, out, metrics) = (&mut self.client, self.out.get(), &self.shared.metrics);
             let (accepted, publishes) = (&mut self.accepted, &mut self.publishes);
             let trace = &mut self.trace;
             self.shared.with_context(|context, now| {
@@ -500,7 +507,7 @@ impl ConnectionTask {
         if self.waiting.is_empty() {
             return;
         }
-        let (client, out, waiting) = (&mut self.client, &mut self.out, &mut self.waiting);
+        let (client, out, waiting) = (&mut self.client, self.out.get(), &mut self.waiting);
         let (mailbox, trace) = (&self.mailbox, &mut self.trace);
         self.shared.with_context(|context, now| {
             let before = waiting.len();
@@ -569,13 +576,13 @@ impl ConnectionTask {
 
     fn handle_input(&mut self) {
         if self.client.has_work() {
-            let (client, out) = (&mut self.client, &mut self.out);
+            let (client, out) = (&mut self.client, self.out.get());
             self.shared.with_context(|context, now| client.handle_timeout(context, out, now));
         }
         if self.input.is_empty() || self.reading() != Reading::Open {
             return;
         }
-        let (client, out, input) = (&mut self.client, &mut self.out, &mut self.input);
+        let (client, out, input) = (&mut self.client, self.out.get(), &mut self.input);
         let read_at = &mut self.read_at;
         self.shared.with_context(|context, now| {
             *read_at = now;
@@ -601,14 +608,14 @@ impl ConnectionTask {
         self.look_for_traces();
         // What came with the end is still worth handling: a DISCONNECT, most of all.
         self.handle_input();
-        let (client, out) = (&mut self.client, &mut self.out);
+        let (client, out) = (&mut self.client, self.out.get());
         self.shared.with_context(|context, now| client.handle_eof(context, out, now));
     }
 
     /// CONNECT has come whole and goes to the cluster: the client has said who it is.
     fn connect_came(&mut self) {
         let Some(arrival) = &mut self.arrival else { return };
-        let connect = self.out.requests.iter().find_map(|request| match request {
+        let connect = self.out.get().requests.iter().find_map(|request| match request {
             ClientRequest::Connect(connect) => Some(connect),
             _ => None,
         });
@@ -634,7 +641,7 @@ impl ConnectionTask {
     }
 
     async fn carry_out(&mut self) {
-        if let Some(login) = self.out.login.take() {
+        if let Some(login) = self.out.get().login.take() {
             self.login.begin(*login, self.shared.clone());
         }
         if !self.accepted {
@@ -644,14 +651,14 @@ impl ConnectionTask {
             self.seat = self.connections_max().and_then(|_| self.seat_among(u64::MAX));
         }
         if let Transport::Pipe(pipe) = &self.transport
-            && let Some(reason) = refusal_of(&self.client, &self.out)
+            && let Some(reason) = refusal_of(&self.client, self.out.get())
         {
             pipe.refuse(reason);
         }
-        if !self.out.denials.is_empty() {
+        if !self.out.get().denials.is_empty() {
             self.note_denials();
         }
-        for report in self.out.flow_reports.drain(..) {
+        for report in self.out.get().flow_reports.drain(..) {
             let (client_id, conn) = (self.client.client_id().unwrap_or_default(), self.client.owner().conn);
             self.shared.diagnostics.flows.report(client_id, conn, &report, self.shared.clock.now());
         }
@@ -664,17 +671,17 @@ impl ConnectionTask {
         if self.client.holds_publishes() != self.told_held {
             self.tell_held();
         }
-        if !self.out.requests.is_empty() {
+        if !self.out.get().requests.is_empty() {
             self.connect_came();
-            self.publishes.begin(&self.out.requests, self.shared.clock.now());
+            self.publishes.begin(&self.out.get().requests, self.shared.clock.now());
         }
         if self.watched.is_watched() {
             self.watched.hand_over(self.client.take_observed());
         }
         if let Some(trace) = &mut self.trace {
-            trace.leaving(&self.out, self.read_at, self.shared.clock.now());
+            trace.leaving(self.out.get(), self.read_at, self.shared.clock.now());
         }
-        self.shared.carry_out(conn, &mut self.out).await;
+        self.shared.carry_out(conn, self.out.get()).await;
     }
 
     /// Writes without waiting what the socket takes.
@@ -694,7 +701,7 @@ impl ConnectionTask {
         }
         let due = self.client.poll_timeout().is_some_and(|time| self.shared.clock.now() >= time);
         if due {
-            let (client, out) = (&mut self.client, &mut self.out);
+            let (client, out) = (&mut self.client, self.out.get());
             self.shared.with_context(|context, now| client.handle_timeout(context, out, now));
         }
     }
@@ -719,10 +726,8 @@ impl ConnectionTask {
             self.input = BytesMut::new();
         }
         self.client.release_buffers();
-        if self.waiting.is_empty() {
-            self.waiting = VecDeque::new();
-        }
-        self.out = ClientOutput::default();
+        self.waiting.release_buffer();
+        self.out = Output::default();
         self.publishes.release();
     }
 
@@ -753,14 +758,14 @@ fn takes_direct(client: &mut Client) -> bool {
 mod tests {
     use super::*;
 
-    /// With tokio's header and 128 bytes for its alignment, the task then fits in the allocator's class of 2,560 bytes. The next one has 3,072.
+    /// With tokio's header and 128 bytes for its alignment, the task then fits in the allocator's class of 2,048 bytes. The next one has 2,560.
     #[test]
     fn task_of_a_connection_stays_small() {
         fn size<A, B, C, D, E, F, Task>(_: impl Fn(A, B, C, D, E, F) -> Task) -> usize {
             size_of::<Task>()
         }
         assert!(
-            size(serve) <= 2320,
+            size(serve) <= 1808,
             "{} bytes, {} of them its state",
             size(serve),
             size_of::<ConnectionTask>()

@@ -122,10 +122,10 @@ impl ClientContext {
             self.metrics.dropped(reason, count);
         }
         if !out.requests.is_empty() {
-            self.inbox.post_requests(conn, &mut out.requests).await;
+            // Both in a box, or every connection would have room for these futures.
+            Box::pin(self.inbox.post_requests(conn, &mut out.requests)).await;
         }
         if let Some(pause) = pause {
-            // In a box, or every connection would have room for this future.
             Box::pin(tokio::time::sleep(pause)).await;
         }
     }

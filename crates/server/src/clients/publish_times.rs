@@ -4,16 +4,16 @@
 //! Invariants: numbers grow; each publish is told once, when its last partition has answered.
 //! Limits: as many as the client may have unacknowledged; beyond PUBLISHES_TIMED_MAX no more are timed.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
+use quorate_node::client::ThinDeque;
 use quorate_node::edge::{ClientRequest, PublishNumber};
 
 use crate::limits::PUBLISHES_TIMED_MAX;
 
 /// The publishes of a connection that wait for partitions.
 #[derive(Default)]
-pub struct PublishTimes(VecDeque<Timed>);
+pub struct PublishTimes(ThinDeque<Timed>);
 
 struct Timed {
     number: PublishNumber,
@@ -64,9 +64,7 @@ impl PublishTimes {
 
     /// Gives the memory back when nothing waits.
     pub fn release(&mut self) {
-        if self.0.is_empty() {
-            self.0 = VecDeque::new();
-        }
+        self.0.release_buffer();
     }
 }
 

@@ -1,4 +1,4 @@
-//! Wakes idle connections after a change of the definitions, and reports periodically on refused and flapping clients.
+//! Wakes idle connections when the definitions change or they have to go, and reports periodically on refused and flapping clients.
 //!
 //! Owns: the task. Does not: make a change true; a connection checks its rights before anything else that it does, so waking
 //! only closes idle ones sooner.
@@ -20,12 +20,15 @@ pub async fn run(shared: Arc<ClientContext>) {
     tokio::select! {
         _ = stopping.wait_for(|stopping| *stopping) => (),
         () = follow_changes(&shared) => (),
+        () = follow_departures(&shared) => (),
         () = report(&shared) => (),
     }
+    // The stop may have cut a round short.
+    wake_all(&shared).await;
     shared.access.refusals.tell();
 }
 
-/// Asks every connection to check its rights and its certificate.
+/// Asks every connection to check its rights, its certificate and whether it may stay.
 pub async fn wake_all(shared: &ClientContext) {
     let mailboxes = &shared.router.mailboxes;
     for shard in mailboxes.shards() {
@@ -52,6 +55,14 @@ async fn follow_changes(shared: &ClientContext) {
         if changed.changed().await.is_err() {
             return;
         }
+    }
+}
+
+async fn follow_departures(shared: &ClientContext) {
+    let mut departure = shared.drain.departure.subscribe();
+    departure.mark_changed();
+    while departure.changed().await.is_ok() {
+        wake_all(shared).await;
     }
 }
 

@@ -28,7 +28,7 @@ use crate::limits::{
 pub struct Mailbox {
     content: Mutex<Content>,
     arrived: Notify,
-    /// Its connection is to check its rights.
+    /// Its connection is to check whether it may stay.
     nudged: AtomicBool,
     /// When its connection last took in direct deliveries, in milliseconds since the start of the process.
     progress_ms: AtomicU64,
@@ -110,7 +110,7 @@ impl Mailbox {
         mailbox
     }
 
-    /// Whether the connection was asked to check its rights since the last call.
+    /// Whether the connection was asked to check whether it may stay since the last call.
     pub fn take_nudge(&self) -> bool {
         self.nudged.load(Ordering::Relaxed) && self.nudged.swap(false, Ordering::AcqRel)
     }
@@ -223,7 +223,7 @@ impl Default for Mailboxes {
 }
 
 impl Mailboxes {
-    /// Asks the connections of one shard to check their rights.
+    /// Asks the connections of one shard to check whether they may stay.
     pub fn nudge(&self, shard: usize) {
         let Some(shard) = self.shards.get(shard) else { return };
         // any order: each connection checks only itself.

@@ -72,6 +72,7 @@ impl Router {
                 }
                 LocalChange::Add { .. }
                 | LocalChange::AddAll { .. }
+                | LocalChange::Index
                 | LocalChange::Remove(_)
                 | LocalChange::RemoveAll => {}
             }

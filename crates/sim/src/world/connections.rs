@@ -340,6 +340,7 @@ impl World {
                 }
                 LocalChange::Add { .. }
                 | LocalChange::AddAll { .. }
+                | LocalChange::Index
                 | LocalChange::Remove(_)
                 | LocalChange::RemoveAll => {}
             }

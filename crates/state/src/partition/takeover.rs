@@ -170,7 +170,7 @@ impl Partition {
             epoch: session.epoch,
             session_present,
             previous,
-            subscriptions: session.subscribe_filters().into(),
+            subscriptions: session.subscription_list(),
             next_delivery: session.inflight.next_seq(),
             expiry: session.expiry,
             version,

@@ -634,7 +634,7 @@ fn resumed_session_gets_its_subscriptions_back() {
     group.offline_subscriber("c");
     let effects = group.one(connect("c", 2));
     let [Reply::Connected { subscriptions, next_delivery, .. }] = &replies(&effects)[..] else { panic!() };
-    assert_eq!(subscriptions[..], [wanted("t/#")]);
+    assert_eq!(Vec::from_iter(subscriptions.iter()), [wanted("t/#")]);
     assert_eq!(*next_delivery, DeliverySeq(1));
 }
 

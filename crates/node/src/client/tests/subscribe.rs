@@ -226,3 +226,38 @@ fn connection_that_ends_while_its_subscription_waits_ends_in_order() {
     assert_eq!(harness.routing.local_subscriptions(), 0);
     assert_eq!(harness.routing.unanswered(None).count(), 0, "its marks are forgotten");
 }
+
+#[test]
+fn large_session_gets_its_connack_first_and_is_indexed_in_steps() {
+    let count = 3 * crate::limits::RESUMED_AT_ONCE_MAX + 1;
+    let one = |number| SubscribeFilter {
+        filter: TopicFilter::new(text(&format!("t/{number:04}"))).unwrap(),
+        options: SubscriptionOptions {
+            qos: QoS::AtLeastOnce,
+            no_local: false,
+            retain_as_published: false,
+            retain_handling: RetainHandling::Always,
+        },
+        identifier: None,
+    };
+    let mut harness = Harness::new(ProtocolVersion::V5);
+    harness.open(
+        connect(ProtocolVersion::V5, "me"),
+        true,
+        SessionExpiry::Never,
+        (0..count).map(one).collect(),
+    );
+    for _ in 0..3 {
+        assert_eq!(
+            (harness.routing.local_subscriptions(), harness.client.poll_timeout()),
+            (count, Some(harness.now))
+        );
+        harness.call(|client, context, out, now| {
+            client.handle_timeout(context, out, now);
+            assert_eq!(out.local, [LocalChange::Index]);
+        });
+    }
+    assert_ne!(harness.client.poll_timeout(), Some(harness.now));
+    harness.eof();
+    assert_eq!(harness.routing.local_subscriptions(), 0);
+}

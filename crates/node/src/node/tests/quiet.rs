@@ -180,6 +180,55 @@ fn subscribe_takes_one_entry_of_its_partition_unless_something_is_retained() {
     }
 }
 
+#[test]
+fn routes_of_a_subscribe_share_one_entry_at_the_leader_of_control() {
+    let mut world = World::new(3);
+    world.until("ready", World::ready);
+    pass(&mut world, Duration::from_secs(2));
+    let leads = &world.members[&NodeId(1)].node.leads;
+    assert!(leads.contains(&CONTROL));
+    let client = (0..).map(|number| format!("c{number}")).find(|id| !leads.contains(&home(id))).unwrap();
+    world.connect(1, 1, &client, DURABLE);
+    let before = entries(&world, CONTROL);
+    let (packet_id, filters) = (PacketId::new(1).unwrap(), vec![subscription("a/#")]);
+    world.request(1, 1, ClientRequest::Subscribe { packet_id, filters });
+    // As on a link, frames that wait together arrive in one turn.
+    while let Some((from, to, message)) = world.network.pop_front() {
+        if world.network.iter().any(|later| (later.0, later.1) == (from, to)) {
+            world.members.get_mut(&to).unwrap().node.step(Event::Peer(from, message), world.now);
+        } else {
+            world.event(to, Event::Peer(from, message));
+        }
+    }
+    assert!(matches!(world.events(1, 1).last(), Some(ClientEvent::Subscribed { .. })));
+    assert_eq!((entries(&world, CONTROL) - before, direct_routes(&world)), (1, 1));
+}
+
+#[test]
+fn large_session_gets_its_routes_on_another_node_and_leaves_none_behind() {
+    let mut world = with_subscriber("a/#");
+    let filters =
+        (0..limits::RESUMED_AT_ONCE_MAX).map(|number| subscription(&format!("b/{number}"))).collect();
+    world.request(1, 1, ClientRequest::Subscribe { packet_id: PacketId::new(2).unwrap(), filters });
+    world.drain();
+    for (from, to) in [(1, 2), (2, 3)] {
+        world.request(from, 1, ClientRequest::Closed { expiry: None, normal: false });
+        pass(&mut world, limits::ROUTE_LINGER + limits::TICK);
+        assert_eq!(direct_routes(&world), 0);
+        assert!(world.connect(to, 1, "sub", DURABLE));
+        world.drain();
+        assert_eq!(direct_routes(&world), limits::RESUMED_AT_ONCE_MAX + 1);
+    }
+}
+
+#[test]
+fn groups_sleep_between_messages() {
+    let mut world = with_subscriber("a/#");
+    publish(&mut world, 1);
+    assert_eq!(world.delivered(1, 1).len(), 1);
+    assert!(world.members.values().all(|member| member.node.groups.awake().next().is_none()));
+}
+
 /// Subscribes, and checks that SUBACK waits for no tick.
 fn subscribe_now(world: &mut World, filter: &str) {
     let earlier = world.events(1, 1).len();
