@@ -3,7 +3,7 @@
 //! Owns: the task that updates `clients::admission`. Does not: open sockets; each listener follows by itself.
 //! Invariants: a node that has just started opens them when it is ready; later only what holds for all clients shuts them, never one group
 //! without a leader. A client whose CONNECT was underway when they were shut is closed without CONNACK, see `quorate_node::client`.
-//! Limits: `ADMISSION_LOOK_EVERY`, `ADMISSION_START_WAIT`. See: docs/operations/failure-behaviour.md.
+//! Limits: `ADMISSION_LOOK_EVERY`, `ADMISSION_LOOK_SELDOM`, `ADMISSION_START_WAIT`. See: docs/operations/failure-behaviour.md.
 
 use std::sync::Arc;
 use std::time::Duration;
