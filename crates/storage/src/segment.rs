@@ -85,6 +85,12 @@ impl Pieces<'_> {
     }
 }
 
+/// The unused part of a new segment is skipped in blocks of this size.
+const ZERO_BLOCK_BYTES: usize = 512 * RECORD_ALIGNMENT;
+
+/// A block in which no record begins. It extends over a header that begins at its end, whose first bytes may be zero.
+static ZEROS: [u8; ZERO_BLOCK_BYTES + RECORD_HEADER_BYTES] = [0; _];
+
 /// Walks the valid records of a segment.
 pub struct Scan<'a> {
     pieces: Pieces<'a>,
@@ -167,20 +173,24 @@ impl<'a> Scan<'a> {
         }
         let mut at = self.offset + RECORD_ALIGNMENT;
         while at + RECORD_HEADER_BYTES <= self.pieces.length {
-            if let Some(header) = self.later_record(at)? {
-                if header.stamp.synced > self.next.sequence {
-                    return Ok(Tail::Corrupt { witness: at as u64 });
+            let block_end = at + ZERO_BLOCK_BYTES;
+            if self.pieces.get(at, ZEROS.len())? != Some(&ZEROS) {
+                for at in (at..block_end).step_by(RECORD_ALIGNMENT) {
+                    let Some(header) = self.later_record(at)? else { continue };
+                    if header.stamp.synced > self.next.sequence {
+                        return Ok(Tail::Corrupt { witness: at as u64 });
+                    }
+                    tail = Tail::Torn { bytes: (at - self.offset + header.record_bytes()) as u64 };
                 }
-                tail = Tail::Torn { bytes: (at - self.offset + header.record_bytes()) as u64 };
             }
-            at += RECORD_ALIGNMENT;
+            at = block_end;
         }
         Ok(tail)
     }
 
     /// A valid record of the present epoch or a later one whose number is above the missing one.
     fn later_record(&mut self, at: usize) -> io::Result<Option<Header>> {
-        // The cheap tests come first: most places are zeros, stale records or payload.
+        // The cheap tests come first: most places are stale records or payload.
         let Some(header) = self.header(at)? else { return Ok(None) };
         let above = header.stamp.sequence > self.next.sequence && header.stamp.epoch >= self.next.epoch;
         let near =
@@ -234,6 +244,8 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     use super::*;
+    use crate::disk::{Disk, MemoryDisk};
+    use crate::record::{Draft, encode};
 
     /// Zeros, and how often they were read.
     struct Short {
@@ -261,6 +273,20 @@ mod tests {
 
         fn truncate(&self, _length: u64) -> io::Result<()> {
             unreachable!("a scan writes nothing")
+        }
+    }
+
+    #[test]
+    fn record_among_zeros_is_found_at_every_offset() {
+        let next = Stamp { epoch: 1, sequence: 5, synced: 5 };
+        let mut record = Vec::new();
+        encode(&Draft::mark(Kind::Entry, 1, 1, 1), Stamp { sequence: 7, synced: 6, ..next }, 7, &mut record);
+        let length = SEGMENT_HEADER_BYTES + 7 * ZERO_BLOCK_BYTES / 2;
+        for at in (SEGMENT_HEADER_BYTES..=length - record.len()).step_by(RECORD_ALIGNMENT).skip(1) {
+            let file = MemoryDisk::new().create("segment", length as u64).unwrap();
+            file.write_at(at as u64, &record).unwrap();
+            let tail = Scan::new(&*file, length, 7, next).tail().unwrap();
+            assert_eq!(tail, Tail::Corrupt { witness: at as u64 });
         }
     }
 
