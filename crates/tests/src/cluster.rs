@@ -72,6 +72,11 @@ pub(crate) fn free_ports() -> Result<u16> {
     anyhow::bail!("no free stretch of ports on loopback")
 }
 
+/// Where a test keeps its files. The port tells apart tests that chose the same name.
+pub(crate) fn test_dir(test: &str, port: u16) -> PathBuf {
+    std::env::temp_dir().join(format!("quorate-test-{}-{test}-{port}", std::process::id()))
+}
+
 impl Cluster {
     /// Starts `count` nodes in a fresh directory; returns when all are ready for clients.
     ///
@@ -86,8 +91,8 @@ impl Cluster {
     /// # Errors
     /// As for [`Cluster::start`].
     pub fn start_with(test: &str, count: usize, binary: &Path) -> Result<Cluster> {
-        let dir = std::env::temp_dir().join(format!("quorate-test-{}-{test}", std::process::id()));
         let base = free_ports()?;
+        let dir = test_dir(test, base);
         // Restarted nodes share the file: a writer that does not append would overwrite their lines.
         let log = std::fs::File::options().create(true).append(true).open(dir.with_extension("log"))?;
         log.set_len(0)?;

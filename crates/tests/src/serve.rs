@@ -9,7 +9,7 @@ use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use anyhow::{Context, Result, ensure};
 
 use crate::binary::binary;
-use crate::cluster::{free_ports, get};
+use crate::cluster::{free_ports, get, test_dir};
 use crate::{access, wait_for};
 
 /// A directory with a configuration, and the node that runs by it.
@@ -26,9 +26,10 @@ impl Serve {
     /// # Errors
     /// When it cannot be made.
     pub fn new(test: &str) -> Result<Serve> {
-        let dir = std::env::temp_dir().join(format!("quorate-test-{}-{test}", std::process::id()));
+        let port = free_ports()?;
+        let dir = test_dir(test, port);
         std::fs::create_dir_all(&dir)?;
-        Ok(Serve { dir, port: free_ports()?, node: None })
+        Ok(Serve { dir, port, node: None })
     }
 
     /// The directory; the working directory of all commands.

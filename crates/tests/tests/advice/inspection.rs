@@ -48,7 +48,7 @@ fn pump(cluster: &Cluster) -> Raw {
 fn try_command(operator: &mut Operator, cluster: &Cluster, mut command: Command) {
     let mut pump = pump(cluster);
     if command.is("top") && !command.has("--once") {
-        // tests/top.rs runs it on a terminal.
+        // tests/broker/top.rs runs it on a terminal.
         command.words.push("--once".to_owned());
     }
     let mut running = operator.start(command.clone());

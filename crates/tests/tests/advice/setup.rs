@@ -84,7 +84,7 @@ fn nodes_are_prepared_checked_and_started() {
         operator.expect(command, "rescue");
     }
     operator.run("config check --config n1/quorate.toml");
-    // Findings depend on the machine; tests/doctor.rs checks them.
+    // Findings depend on the machine; tests/broker/doctor.rs checks them.
     let mut doctor = operator.start("doctor --config n1/quorate.toml");
     assert!(matches!(doctor.wait().code(), Some(0 | 4)), "{}", doctor.transcript());
     let port = cluster.node(0).mqtt_port;

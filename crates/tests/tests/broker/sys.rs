@@ -1,5 +1,4 @@
 //! Topics below `$SYS` on three real nodes.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::cast_possible_truncation)]
 
 use quorate_tests::Cluster;
 use quorate_tests::client::Client;

@@ -1,5 +1,4 @@
 //! The certificate of the links between nodes changes while they run.
-#![allow(clippy::unwrap_used)]
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};

@@ -1,5 +1,4 @@
 //! A client with a window of 1 drains a backlog, for which its node prefetches. See: docs/decisions/0068-prefetch.md.
-#![allow(clippy::unwrap_used)]
 
 use std::time::Duration;
 

@@ -1,5 +1,4 @@
 //! Wills of clients whose node goes: those that are back in time are not reported as gone, the others are, once.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};

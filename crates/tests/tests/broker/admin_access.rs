@@ -1,5 +1,4 @@
 //! Who may use the admin listener: named tokens, their roles, the mode `enforce`, and TLS.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
 use std::io::{BufRead, BufReader, Read};
 use std::process::Output;

@@ -1,5 +1,4 @@
 //! What an operator asks of a node and does to it: who may, traces, the log, the configuration, and what is wrong.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::cast_possible_truncation)]
 
 use std::io::{BufRead, Write};
 use std::time::Instant;

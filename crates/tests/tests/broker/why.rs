@@ -1,5 +1,4 @@
 //! Whoever runs the broker learns why a client was closed, refused or silent: from the log, events, traces and findings.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::cast_possible_truncation)]
 
 use std::io::{BufRead, BufReader, Read};
 

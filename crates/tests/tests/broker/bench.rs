@@ -1,5 +1,4 @@
 //! `quorate bench` does the work that it reports, and leaves nothing behind.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
 use quorate_tests::{Cluster, wait_for};
 use serde_json::Value;

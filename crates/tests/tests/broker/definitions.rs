@@ -1,7 +1,6 @@
 //! Definitions through the admin API: how changes are taken or refused, and where they last.
 //!
 //! Owns: the cases. Does not: check every key of a document, which the server's unit tests do, or the rights of clients.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

@@ -1,5 +1,4 @@
 //! Revocation lists and the name in a client certificate, on the real binary.
-#![allow(clippy::unwrap_used)]
 
 use quorate_tests::access::Administer;
 use quorate_tests::{Serve, wait_for};

@@ -1,5 +1,4 @@
 //! What happens to a running node when somebody removes its data folder.
-#![allow(clippy::unwrap_used)]
 
 use quorate_tests::{Cluster, wait_for};
 

@@ -3,7 +3,6 @@
 //!
 //! Owns: the search. Each place is also searched for a harmless word that must be there, so that an empty or unreadable place
 //! cannot pass. Does not: search the one answer that hands a new secret to its owner.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};

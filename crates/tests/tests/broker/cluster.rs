@@ -1,5 +1,4 @@
 //! Three real nodes, real clients, real kill -9.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::cast_possible_truncation)]
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,5 +1,4 @@
 //! Messages of several megabytes, such as camera pictures, pass with the default limits.
-#![allow(clippy::unwrap_used)]
 
 use quorate_tests::Cluster;
 use quorate_tests::raw::{Connect, Raw};

@@ -1,6 +1,5 @@
 //! States of a node that pass by themselves never look final to a client, whose rule is that of many: a refusing CONNACK ends all
 //! attempts, and a connection that is refused or closed without one is tried again.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

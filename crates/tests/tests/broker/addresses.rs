@@ -1,5 +1,4 @@
 //! Nodes whose addresses for other nodes change.
-#![allow(clippy::unwrap_used)]
 // Other systems have no 127.0.0.2 unless somebody gives it to them.
 #![cfg(target_os = "linux")]
 

@@ -1,5 +1,4 @@
 //! Retained messages for clients that subscribe to much at once, on one node and on three.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::cast_possible_truncation)]
 
 use std::collections::BTreeSet;
 use std::process::{Command, Stdio};

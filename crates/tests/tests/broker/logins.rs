@@ -1,5 +1,4 @@
 //! Logins on the real binary: passwords, SCRAM and tokens, the quota of connections, and what operators see of refusals.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
 use std::time::{Duration, Instant};
 

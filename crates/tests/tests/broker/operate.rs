@@ -1,5 +1,4 @@
 //! What operators see of clients and do to them, over the admin API of any node of a real cluster.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::cast_possible_truncation)]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};

@@ -1,5 +1,4 @@
 //! Listeners of the real binary: certificates that it makes itself, TLS, a Unix socket, signals.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::cast_possible_truncation)]
 
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;

@@ -1,5 +1,4 @@
 //! `quorate sub` against a broker that accepts every connection and ends it at the SUBSCRIBE.
-#![allow(clippy::unwrap_used)]
 
 use std::io::{Read, Write};
 use std::net::TcpListener;

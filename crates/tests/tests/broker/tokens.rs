@@ -1,7 +1,6 @@
 //! Tokens (JWT) on real nodes: logins, their end and renewal, keys from a JWKS URL, and shared secrets.
 //!
 //! See: docs/operations/tokens.md.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};

@@ -1,7 +1,6 @@
 //! `quorate pub`, `sub` and `rr` beside mosquitto's programs: the same arguments give the same output and the same exit code.
 //!
 //! What is meant to differ is in docs/operations/clients.md and not here. Without mosquitto's programs these tests say that they are skipped.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
 use std::io::Write;
 use std::path::Path;

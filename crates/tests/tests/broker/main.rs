@@ -1,0 +1,31 @@
+//! The broker and its commands, as clients and operators see them.
+//!
+//! The modules share one program because cargo runs test programs one after another, and only the tests of one side by side.
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::cast_possible_truncation)]
+
+mod addresses;
+mod admin_access;
+mod bench;
+mod cluster;
+mod definitions;
+mod doctor;
+mod folder;
+mod large_message;
+mod listeners;
+mod logins;
+mod mosquitto_programs;
+mod node_admin;
+mod operate;
+mod passing;
+mod peer_certificate;
+mod prefetch;
+mod reconnecting;
+mod restore;
+mod retained;
+mod revoked_certificates;
+mod secrets;
+mod sys;
+mod tokens;
+mod top;
+mod why;
+mod wills;
