@@ -11,6 +11,9 @@ use std::time::Duration;
 use quorate_sim::ledger;
 use quorate_sim::runner::{self, Outcome, Report, Series, UnknownMutant};
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 const USAGE: &str = "\
 Usage: quorate-sim [OPTIONS]
 
@@ -33,6 +36,10 @@ const UNPROVEN: [&str; 1] = ["older-term-counted"];
 
 /// Seeds within which a bug must be noticed.
 const PROVE_SEEDS: u64 = 2000;
+
+/// Seeds that detected the bugs which few seeds do. A proof tries them first, so one that is out of date only costs time.
+const LIKELY_SEEDS: [(&str, u64); 3] =
+    [("subscribe-unmarked", 341), ("no-wall-clock", 120), ("clock-origin-kept", 539)];
 
 #[derive(Default)]
 struct Arguments {
@@ -174,7 +181,9 @@ fn prove() -> bool {
     println!("| mutant | what it does | noticed at seed | by |\n|---|---|---|---|");
     let mut all = true;
     for (name, what) in runner::mutants().filter(|(name, _)| !UNPROVEN.contains(name)) {
-        let seen = noticed(name);
+        let likely = LIKELY_SEEDS.iter().find(|(mutant, _)| *mutant == name);
+        let seen =
+            likely.and_then(|(_, seed)| noticed(name, *seed, 1)).or_else(|| noticed(name, 1, PROVE_SEEDS));
         all &= seen.is_some();
         let (seed, by) =
             seen.unwrap_or_else(|| ("none".to_owned(), format!("NOBODY in {PROVE_SEEDS} seeds")));
@@ -183,11 +192,19 @@ fn prove() -> bool {
     all
 }
 
-/// The first seed that fails with a mutant, and the promise that it breaks.
-fn noticed(mutant: &str) -> Option<(String, String)> {
-    let seeds = PROVE_SEEDS.to_string();
+/// The first seed of a series that fails with a mutant, and the promise that it breaks.
+fn noticed(mutant: &str, start: u64, seeds: u64) -> Option<(String, String)> {
     let output = std::process::Command::new(std::env::current_exe().ok()?)
-        .args(["--jobs", "1", "--mutant", mutant, "--seeds", &seeds])
+        .args([
+            "--jobs",
+            "1",
+            "--mutant",
+            mutant,
+            "--start",
+            &start.to_string(),
+            "--seeds",
+            &seeds.to_string(),
+        ])
         .stderr(std::process::Stdio::null())
         .output()
         .ok()?;
