@@ -26,6 +26,9 @@ const SIMULATIONS: [(&str, &[&str]); 3] =
 const RUN_SIMULATOR: [&str; 7] =
     ["run", "--locked", "--release", "--quiet", "--package", "quorate-sim", "--"];
 
+/// Tests that run at once, however few the cores: those on real processes wait half of the time. Four saturate two cores.
+const TEST_THREADS_MIN: usize = 3;
+
 /// How long faults are injected into real nodes in `ci`.
 const FAULT_MINUTES: &str = "2";
 
@@ -90,7 +93,9 @@ fn run_programs(root: &Path, report: &mut Vec<(&'static str, Duration)>) -> Resu
     // The conformance table is one of them: it also holds that docs/conformance.md is up to date.
     timed(report, "tests", || {
         let binary = target_folder(root)?.join("debug").join("quorate");
-        let environment = [("QUORATE_BIN", binary.as_path())];
+        let threads = std::thread::available_parallelism()?.get().max(TEST_THREADS_MIN);
+        let threads = std::env::var("RUST_TEST_THREADS").unwrap_or_else(|_| threads.to_string());
+        let environment = [("QUORATE_BIN", binary.as_path()), ("RUST_TEST_THREADS", Path::new(&threads))];
         cargo(root, &["test", "--locked", "--workspace", "--no-fail-fast"], &environment)
     })?;
     timed(report, "packages", || packages(root))?;

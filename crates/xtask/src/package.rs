@@ -7,6 +7,7 @@
 
 use std::env::consts::{ARCH, OS};
 use std::fs;
+use std::io::BufRead;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -199,10 +200,9 @@ Description: MQTT broker cluster that loses nothing it has acknowledged
 
 /// The newest version 2.N of glibc that a symbol in the binary asks for.
 fn glibc(binary: &[u8]) -> Option<u32> {
-    const MARK: &[u8] = b"GLIBC_2.";
-    let starts = binary.windows(MARK.len()).enumerate().filter(|(_, window)| *window == MARK);
-    let digits = starts.filter_map(|(place, _)| {
-        let rest = binary.get(place + MARK.len()..)?;
+    // `BufRead::split` searches with memchr, which is fast in a debug build too.
+    let digits = BufRead::split(binary, b'G').map_while(Result::ok).filter_map(|after| {
+        let rest = after.strip_prefix(b"LIBC_2.")?;
         let length = rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
         std::str::from_utf8(rest.get(..length)?).ok()?.parse::<u32>().ok()
     });

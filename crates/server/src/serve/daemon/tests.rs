@@ -315,6 +315,14 @@ fn data_folder_of_another_node_or_in_use_is_refused() {
     assert!(matches!(other, Err(StartError::Boot(BootError::OtherNode { .. }))));
 }
 
+/// The length of a file's content without the zeros at its end, which are most of a segment.
+fn written_bytes(mut content: &[u8]) -> usize {
+    while let Some(before) = content.strip_suffix(&[0; 4096]) {
+        content = before;
+    }
+    content.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
+}
+
 /// Ports below those that the system gives out by itself, so that no test takes another's.
 fn free_ports(count: usize) -> Vec<u16> {
     static NEXT: AtomicU16 = AtomicU16::new(0);

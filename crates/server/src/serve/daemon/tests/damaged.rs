@@ -157,11 +157,21 @@ fn files_below(folder: &Path) -> Vec<PathBuf> {
     files.collect()
 }
 
-fn copy_folder(from: &Path, to: &Path) {
+/// Reads a folder once, and gives a function that makes sparse copies of it.
+fn copier(from: &Path) -> impl Fn(&Path) {
+    let mut files = Vec::new();
     for file in files_below(from) {
-        let copy = to.join(file.strip_prefix(from).unwrap());
-        std::fs::create_dir_all(copy.parent().unwrap()).unwrap();
-        std::fs::copy(file, copy).unwrap();
+        let content = std::fs::read(&file).unwrap();
+        let written = content[..written_bytes(&content)].to_vec();
+        files.push((file.strip_prefix(from).unwrap().to_owned(), written, content.len() as u64));
+    }
+    move |to| {
+        for (name, written, length) in &files {
+            std::fs::create_dir_all(to.join(name).parent().unwrap()).unwrap();
+            let copy = std::fs::File::create(to.join(name)).unwrap();
+            copy.write_all_at(written, 0).unwrap();
+            copy.set_len(*length).unwrap();
+        }
     }
 }
 
@@ -187,7 +197,8 @@ fn flipped_byte_or_cut_anywhere_in_the_state_is_harmless_or_damage_and_nothing_e
     node.stop();
     let data = &config.node.data_dir;
     let case = folder.path().join("case");
-    copy_folder(data, &case);
+    let copy_to = copier(data);
+    copy_to(&case);
     let whole = recovered(&case, &config).unwrap();
     std::fs::remove_dir_all(&case).unwrap();
     assert!(whole.len() > 1);
@@ -196,12 +207,12 @@ fn flipped_byte_or_cut_anywhere_in_the_state_is_harmless_or_damage_and_nothing_e
         for file in files_below(&data.join(part)) {
             let name = file.strip_prefix(data).unwrap();
             // The last byte of all that is not zero, and others before it.
-            let written = std::fs::read(&file).unwrap().iter().rposition(|byte| *byte != 0);
-            let Some(last) = written else { continue };
+            let written = written_bytes(&std::fs::read(&file).unwrap());
+            let Some(last) = written.checked_sub(1) else { continue };
             let places: BTreeSet<u64> =
                 (1..=PLACES).map(|place| ((last as u64 + 1) * place / PLACES).max(1) - 1).collect();
             for (at, cuts) in places.into_iter().flat_map(|at| [(at, false), (at, true)]) {
-                copy_folder(data, &case);
+                copy_to(&case);
                 let changed = std::fs::File::options().read(true).write(true).open(case.join(name)).unwrap();
                 if cuts {
                     changed.set_len(at).unwrap();

@@ -12,7 +12,7 @@ fn flip(folder: &Path, text: &str) -> usize {
         let path = entry.unwrap().path();
         let content = std::fs::read(&path).unwrap();
         let file = std::fs::File::options().write(true).open(&path).unwrap();
-        for at in 0..content.len().saturating_sub(text.len()) {
+        for at in 0..written_bytes(&content) {
             if content[at..].starts_with(text.as_bytes()) {
                 let byte = content[at + text.len() - 1] ^ 0x04;
                 file.write_all_at(&[byte], (at + text.len() - 1) as u64).unwrap();
