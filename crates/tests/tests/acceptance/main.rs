@@ -39,6 +39,7 @@ mod upgrade;
 mod wills;
 mod wipe;
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::process::Command;
 
@@ -92,6 +93,17 @@ fn collect(
     }
     raw.disconnect().unwrap();
     counts
+}
+
+/// Collects until each of these messages has come. None is looked for again once it was found.
+fn collect_all(port: u16, client_id: &str, expected: &[(u32, u64)]) -> BTreeMap<(u32, u64), u32> {
+    let found = Cell::new(0);
+    collect(port, client_id, |counts| {
+        let further =
+            expected[found.get()..].iter().take_while(|message| counts.contains_key(message)).count();
+        found.set(found.get() + further);
+        found.get() == expected.len()
+    })
 }
 
 /// Moves the data of a node to a volume, adds to its `[storage]`, and waits until it is ready there.

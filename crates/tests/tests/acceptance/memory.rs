@@ -1,6 +1,5 @@
 //! Little memory and far too much to do: nobody is ended by the system, clients are told, and all is well again afterwards.
 
-use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -13,7 +12,7 @@ use quorate_tests::message::Message;
 use quorate_tests::raw::{Connect, Packet, Publish, Raw, publish_bytes};
 use quorate_tests::{Cluster, let_pass, pause, wait_at_most};
 
-use super::{collect, offline_session};
+use super::{collect_all, offline_session};
 
 /// What each node may take.
 const LIMIT_BYTES: u64 = 256 << 20;
@@ -29,6 +28,10 @@ const LARGE_BYTES: usize = 512 * 1024;
 
 /// Connections that one thread of the flood holds.
 const HELD: usize = 700;
+
+/// What each of them sends of a packet that it never finishes. Packets this small have no share of the budget, so they cause the
+/// pressure that the bounded queues alone do not.
+const UNFINISHED_BYTES: usize = 60 * 1024;
 
 /// What the clients have seen.
 #[derive(Default)]
@@ -136,13 +139,17 @@ fn publish_kept(seen: &Seen, raw: &mut Raw, publisher: u32, sequence: &AtomicU64
     Ok(())
 }
 
-/// Opens connection after connection and holds the last ones.
+/// Opens connection after connection and holds the last ones, each in the middle of a packet.
 fn connect_many(seen: &Seen, port: u16, name: &str) {
+    let packet = publish_bytes("unfinished", &vec![3; UNFINISHED_BYTES], false, None);
     let mut held: Vec<Option<Raw>> = (0..HELD).map(|_| None).collect();
     for number in (0..).take_while(|_| seen.goes_on()) {
         let raw = seen.connect(port, &format!("{name}-{}", number % (HELD * 2)));
         if let Some(place) = held.get_mut(number % HELD) {
-            *place = raw.ok().flatten();
+            *place = raw
+                .ok()
+                .flatten()
+                .and_then(|mut raw| raw.send(&packet[..UNFINISHED_BYTES]).ok().map(|()| raw));
         }
     }
 }
@@ -242,13 +249,7 @@ fn overload_with_little_memory_ends_nobody_and_passes() {
     }
     let kept = std::mem::take(&mut *seen.kept.lock().unwrap());
     assert!(!kept.is_empty());
-    let found = Cell::new(0);
-    let counts = collect(ports[1], "keeps", |counts| {
-        let further =
-            kept.iter().skip(found.get()).take_while(|message| counts.contains_key(message)).count();
-        found.set(found.get() + further);
-        found.get() == kept.len()
-    });
+    let counts = collect_all(ports[1], "keeps", &kept);
     let (mut raw, _) = Raw::connect(ports[2], &Connect::transient("after")).unwrap();
     raw.subscribe("after/#").unwrap();
     raw.publish("after/all", b"x", false, Some(9)).unwrap();

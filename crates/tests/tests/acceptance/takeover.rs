@@ -7,7 +7,7 @@ use quorate_tests::Cluster;
 use quorate_tests::message::Message;
 use quorate_tests::raw::{Connect, Packet, Raw, SESSION_TAKEN_OVER, publish_bytes};
 
-use crate::{collect, offline_session};
+use crate::{collect_all, offline_session};
 
 /// How often the client moves.
 const MOVES: u64 = 3000;
@@ -50,7 +50,7 @@ fn takeover_across_nodes() {
     let connect = Connect::durable("taken");
     let (mut old, present) = Raw::connect(cluster.node(0).mqtt_port, &connect).unwrap();
     assert!(!present);
-    let mut acked = BTreeSet::new();
+    let mut acked = Vec::new();
     let mut longest = Duration::ZERO;
     for turn in 0..MOVES {
         let burst = |from: u16| -> Vec<u8> {
@@ -75,10 +75,7 @@ fn takeover_across_nodes() {
         old = new;
     }
     old.disconnect().unwrap();
-    let all_acked = |counts: &std::collections::BTreeMap<(u32, u64), u32>| {
-        counts.len() >= acked.len() && acked.iter().all(|message| counts.contains_key(message))
-    };
-    let counts = collect(cluster.node(2).mqtt_port, "take-collector", all_acked);
+    let counts = collect_all(cluster.node(2).mqtt_port, "take-collector", &acked);
     cluster.check_log().unwrap();
     println!(
         "takeover_across_nodes: {MOVES} moves in {} s, longest to CONNACK {} ms, {} acknowledged, {} delivered",
