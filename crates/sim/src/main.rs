@@ -37,7 +37,7 @@ const UNPROVEN: [&str; 1] = ["older-term-counted"];
 /// Seeds within which a bug must be noticed.
 const PROVE_SEEDS: u64 = 2000;
 
-/// Seeds that detected the bugs which few seeds do. A proof tries them first, so one that is out of date only costs time.
+/// Known seeds for mutants that are hard to detect. A proof tries them before it searches, so a stale one only costs time.
 const LIKELY_SEEDS: [(&str, u64); 3] =
     [("subscribe-unmarked", 341), ("no-wall-clock", 120), ("clock-origin-kept", 539)];
 

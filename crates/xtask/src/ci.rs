@@ -26,7 +26,7 @@ const SIMULATIONS: [(&str, &[&str]); 3] =
 const RUN_SIMULATOR: [&str; 7] =
     ["run", "--locked", "--release", "--quiet", "--package", "quorate-sim", "--"];
 
-/// Tests that run at once, however few the cores: those on real processes wait half of the time. Four saturate two cores.
+/// Tests that run at once, however few the cores: those on real processes often wait. More would leave two cores no slack.
 const TEST_THREADS_MIN: usize = 3;
 
 /// How long faults are injected into real nodes in `ci`.

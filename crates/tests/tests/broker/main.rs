@@ -1,6 +1,6 @@
 //! The broker and its commands, as clients and operators see them.
 //!
-//! The modules share one program because cargo runs test programs one after another, and only the tests of one side by side.
+//! The modules share one program so that their tests run in parallel: cargo runs separate programs in turn.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::cast_possible_truncation)]
 
 mod addresses;
