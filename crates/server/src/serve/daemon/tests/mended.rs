@@ -161,35 +161,40 @@ fn spoil(folder: &Path) -> usize {
     entries.iter().map(spoil_one).sum()
 }
 
-#[test]
-fn node_with_a_lost_entry_that_is_in_nobodys_log_takes_the_state_of_the_group() {
-    const FILTER: &str = "needle/0001/#";
-    let folder = TestFolder::new();
-    let configs = three(&folder);
-    let mut nodes = start_all(&configs);
-    let mut subscriber = TestClient::connect(nodes[0].mqtt(), "sub", Some(3600));
-    subscriber.subscribe(FILTER);
-    drop(subscriber);
-    // The first node loses its disk. Its log begins after what it then takes from the leaders, who have that in their checkpoints.
-    nodes.remove(0).stop();
-    let deadline = Instant::now() + Duration::from_secs(60);
+/// Subscribes, replaces the first node's disk and stops the cluster. That node's log then begins after the subscription.
+///
+/// Returns the place of a node that has the subscription only in its log. There may be none: a leader writes a checkpoint to send
+/// its state, and both other nodes may have led.
+fn subscribe_and_replace_first_disk(configs: &[Config], filter: &str) -> Option<usize> {
     let group = quorate_node::routing::home_partition("sub", 2).0;
-    let leader = loop {
-        let all = state(&nodes[0]).groups;
-        match all.iter().find(|known| known.id == group).and_then(|known| known.leader) {
-            Some(leader) if leader != 1 => break usize::try_from(leader).unwrap() - 1,
-            _ => assert!(Instant::now() < deadline, "a leader"),
-        }
-        std::thread::yield_now();
-    };
-    let follower = 3 - leader;
+    let checkpoint =
+        |node: &Running| metric(node, &format!("quorate_group_checkpoint_index{{group=\"{group}\"}}"));
+    let mut nodes = start_all(configs);
+    let before: Vec<u64> = nodes.iter().map(checkpoint).collect();
+    TestClient::connect(nodes[0].mqtt(), "sub", Some(3600)).subscribe(filter);
+    nodes.remove(0).stop();
     std::fs::remove_dir_all(&configs[0].node.data_dir).unwrap();
     let back = Running::start(&configs[0]);
     back.wait_until_ready();
     back.stop();
+    let place =
+        (1..).zip(&nodes).find(|(place, node)| checkpoint(node) == before[*place]).map(|(place, _)| place);
     for node in nodes {
         node.stop();
     }
+    place
+}
+
+#[test]
+fn node_with_a_lost_entry_that_is_in_nobodys_log_takes_the_state_of_the_group() {
+    const FILTER: &str = "needle/0001/#";
+    let prepare = |_| {
+        let folder = TestFolder::new();
+        let configs = three(&folder);
+        subscribe_and_replace_first_disk(&configs, FILTER).map(|follower| (folder, configs, follower))
+    };
+    let (_folder, configs, follower) = (0..5).find_map(prepare).expect("a node without a checkpoint");
+    let leader = 3 - follower;
     // Nobody else has the entry whole, and the one that led has to join anew: the follower and the first node are the majority.
     for place in [leader, follower] {
         assert!(flip(&configs[place].node.data_dir.join("log"), FILTER) > 0);
