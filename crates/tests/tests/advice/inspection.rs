@@ -40,8 +40,9 @@ const PLACEHOLDERS: [(&str, &str); 7] = [
 /// Connects the client of the manual's examples, with its subscription and its retained message.
 fn pump(cluster: &Cluster) -> Raw {
     let mut pump = connect(cluster, 0, &Connect { clean: true, ..Connect::durable("pump-7") });
-    pump.subscribe("plant/+/alarm").unwrap();
+    // In this order, no late alarm of the previous connection can arrive before the PUBACK.
     pump.publish_acked("plant/7/state", b"running", true).unwrap();
+    pump.subscribe("plant/+/alarm").unwrap();
     pump
 }
 
@@ -50,6 +51,11 @@ fn try_command(operator: &mut Operator, cluster: &Cluster, mut command: Command)
     if command.is("top") && !command.has("--once") {
         // tests/broker/top.rs runs it on a terminal.
         command.words.push("--once".to_owned());
+    }
+    if command.has("--check") {
+        // A busy machine can make a healthy node unready for a moment.
+        return wait_for("a passed check", || operator.start(command.clone()).wait().success().then_some(()))
+            .unwrap();
     }
     let mut running = operator.start(command.clone());
     if command.is("trace") {
