@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 
 use crate::cargo::{build_workspace, cargo, cargo_command, target_folder};
-use crate::{dashboard, faults, interface, interop, process, telemetry, tidy};
+use crate::{dashboard, faults, interface, interop, process, telemetry, test_run, tidy};
 
 /// Number of seeds that `ci` simulates, from seed 1. A count, unlike a duration, gives the same run on every machine.
 const SIMULATION_SEEDS: &str = "1000";
@@ -25,9 +25,6 @@ const SIMULATIONS: [(&str, &[&str]); 3] =
 /// Cargo's arguments before those of the simulator.
 const RUN_SIMULATOR: [&str; 7] =
     ["run", "--locked", "--release", "--quiet", "--package", "quorate-sim", "--"];
-
-/// Tests that run at once, however few the cores: those on real processes often wait. More would leave two cores no slack.
-const TEST_THREADS_MIN: usize = 3;
 
 /// How long faults are injected into real nodes in `ci`.
 const FAULT_MINUTES: &str = "2";
@@ -91,13 +88,7 @@ pub fn ci(root: &Path) -> Result<()> {
 /// The steps that run what was built.
 fn run_programs(root: &Path, report: &mut Vec<(&'static str, Duration)>) -> Result<()> {
     // The conformance table is one of them: it also holds that docs/conformance.md is up to date.
-    timed(report, "tests", || {
-        let binary = target_folder(root)?.join("debug").join("quorate");
-        let threads = std::thread::available_parallelism()?.get().max(TEST_THREADS_MIN);
-        let threads = std::env::var("RUST_TEST_THREADS").unwrap_or_else(|_| threads.to_string());
-        let environment = [("QUORATE_BIN", binary.as_path()), ("RUST_TEST_THREADS", Path::new(&threads))];
-        cargo(root, &["test", "--locked", "--workspace", "--no-fail-fast"], &environment)
-    })?;
+    timed(report, "tests", || test_run::workspace(root))?;
     timed(report, "packages", || packages(root))?;
     timed(report, "alert rules", || telemetry::test_rules(root))?;
     timed(report, "dashboard", || dashboard::check(root))?;

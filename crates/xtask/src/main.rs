@@ -21,6 +21,7 @@ mod package;
 mod process;
 mod programs;
 mod telemetry;
+mod test_run;
 mod tidy;
 mod tree;
 
