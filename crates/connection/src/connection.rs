@@ -550,7 +550,8 @@ impl Connection {
         if self.events.is_empty() {
             self.events = VecDeque::new();
         }
-        if self.output.is_empty() && self.output.capacity() > 0 {
+        // Also without capacity: a buffer that was consumed to its end reports none, and still holds its memory.
+        if self.output.is_empty() {
             self.output = BytesMut::new();
         }
     }

@@ -1,6 +1,6 @@
 //! PUBLISH of the client, and what else it sends.
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use quorate_codec::{Auth, Packet, ProtocolVersion, Publish, PublishQoS, ReasonCode};
 
 use crate::testing::{
@@ -274,4 +274,15 @@ fn burst_of_small_packets_leaves_no_room_behind() {
     assert_eq!(pair.events().len(), 1000);
     pair.connection.release_buffers();
     assert_eq!(pair.connection.events_capacity(), 0);
+}
+
+#[test]
+fn output_that_was_exactly_full_is_released_once_written() {
+    let mut pair = Pair::open(Config::default(), connect(V311));
+    let output = pair.connection.output();
+    output.reserve(1 << 18);
+    output.resize(output.capacity(), 0);
+    output.advance(output.len());
+    pair.connection.release_buffers();
+    assert!(!pair.connection.output().try_reclaim(1));
 }
