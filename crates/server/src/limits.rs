@@ -684,6 +684,9 @@ pub const WITNESS_BYTES_MAX: usize = 128 * 1024;
 /// Shortest pause between two walks over the whole disk.
 pub const SCRUB_PAUSE_MIN: Duration = Duration::from_secs(1);
 
+/// A sound disk with less data is walked only as often as one with this much: about once a minute, at the default speed.
+pub const SCRUB_WALK_BYTES_MIN: u64 = 128 * 1024 * 1024;
+
 /// Memory of all slow password hashes that are computed at once, in MiB: four of the default cost.
 pub const HASH_MEMORY_MIB_MAX: u32 = 80;
 

@@ -15,12 +15,11 @@ use tokio::time::sleep;
 
 use crate::inbox::Inbox;
 use crate::inbox::question::{LiveIndex, Question, ask};
-use crate::limits::SCRUB_PAUSE_MIN;
+use crate::limits::{SCRUB_PAUSE_MIN, SCRUB_WALK_BYTES_MIN};
 use crate::process::exit::{ExitCode, chain, stop_now};
 use crate::status::metrics::Metrics;
 
-/// Walks over the whole disk, again and again, at most so many bytes a second, with a pause as long as the walk; 0 for never. Ends
-/// with the task.
+/// Walks over the whole disk, again and again, at most so many bytes a second; 0 for never. Ends with the task.
 pub async fn scrub(
     reader: LogReader,
     bytes_per_second: u64,
@@ -64,9 +63,14 @@ pub async fn scrub(
         }
         metrics.damage_left.set(left);
         metrics.scrub_passes.add(1);
-        // Half of the time nothing is read.
-        sleep(begun_walk.elapsed().max(SCRUB_PAUSE_MIN)).await;
+        sleep(pause_after(begun_walk.elapsed(), left, bytes_per_second)).await;
     }
+}
+
+/// At least half of the time nothing is read. Only damage that is left is a reason to read a small log every second.
+fn pause_after(walk: Duration, damage_left: u64, bytes_per_second: u64) -> Duration {
+    let period_s = if damage_left == 0 { 2 * SCRUB_WALK_BYTES_MIN / bytes_per_second } else { 0 };
+    Duration::from_secs(period_s).saturating_sub(walk).max(walk).max(SCRUB_PAUSE_MIN)
 }
 
 /// Mends what a walk has found; gives the number of places that stay damaged.
@@ -113,4 +117,22 @@ fn do_without(reader: &LogReader, inbox: &Arc<Inbox<Question>>, group: Group, in
         inbox.report(Event::Compacted { group: id, index: at, term });
     }
     true
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn small_log_rests_unless_it_is_damaged() {
+        for (walk_s, left, speed, pause_s) in [
+            (0, 0, 4 << 20, 64),
+            (10, 0, 4 << 20, 54),
+            (100, 0, 4 << 20, 100),
+            (0, 1, 4 << 20, 1),
+            (0, 0, 1 << 30, 1),
+        ] {
+            assert_eq!(pause_after(Duration::from_secs(walk_s), left, speed), Duration::from_secs(pause_s));
+        }
+    }
 }
