@@ -48,6 +48,7 @@ pub const PEER_TURN_BYTES: usize = 8 * 1024 * 1024;
 
 /// Read buffer of a link between nodes.
 pub const PEER_READ_BYTES: usize = 64 * 1024;
+const _: () = assert!(PEER_READ_BYTES <= quorate_node::limits::UNCOPIED_ENTRY_BYTES_MIN);
 
 /// Room that a link makes for a frame on the word of its length: enough for a full entry.
 pub const PEER_READ_AHEAD_BYTES_MAX: usize = 2 * 1024 * 1024;

@@ -10,6 +10,7 @@ pub mod peer;
 pub mod peer_addresses;
 pub mod pipe;
 pub mod proxy_header;
+pub mod read_buffer;
 pub mod revocation;
 pub mod site;
 pub mod socket;

@@ -7,6 +7,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use raft::eraftpb::{ConfState, Entry, EntryType, Message, MessageType, Snapshot};
 
 use crate::bytes_io::{Malformed, Reader, put_bytes, put_count};
+use crate::limits::UNCOPIED_ENTRY_BYTES_MIN;
 
 /// Bytes of an encoded entry without data and context.
 const ENTRY_BYTES_MIN: usize = 1 + 8 + 8 + 4 + 4;
@@ -55,7 +56,7 @@ pub fn encode(message: &Message, out: &mut BytesMut) {
     }
 }
 
-/// Decodes a message. The entries share the bytes of the input.
+/// Decodes a message. A single large entry shares the bytes of the input; others are copied.
 ///
 /// # Errors
 /// [`Malformed`] when the bytes are not an encoded message.
@@ -82,8 +83,10 @@ pub fn decode(input: Bytes) -> Result<Message, Malformed> {
         entry.set_entry_type(entry_type(reader.u8("entry type")?)?);
         entry.term = reader.u64("entry term")?;
         entry.index = reader.u64("entry index")?;
-        // Its own memory: an entry stays in the window and in the cache for long, the frame it came in must not.
-        entry.data = Bytes::copy_from_slice(&reader.bytes("entry data")?);
+        // An entry stays in the window and in the cache for long, where only its own bytes are counted.
+        let data = reader.bytes("entry data")?;
+        let fills_frame = count == 1 && data.len() >= UNCOPIED_ENTRY_BYTES_MIN;
+        entry.data = if fills_frame { data } else { Bytes::copy_from_slice(&data) };
         entry.context = Bytes::copy_from_slice(&reader.bytes("entry context")?);
         entries.push(entry);
     }
@@ -236,13 +239,17 @@ mod tests {
     }
 
     #[test]
-    fn entry_does_not_keep_the_frame_it_came_in() {
-        let mut out = BytesMut::new();
-        encode(&append(), &mut out);
-        let frame = out.freeze();
-        let message = decode(frame.clone()).unwrap();
-        let data = message.entries[0].data.as_ptr();
-        assert!(!frame.as_ptr_range().contains(&data));
+    fn entry_keeps_the_frame_it_came_in_only_if_it_is_large_and_alone() {
+        let large = UNCOPIED_ENTRY_BYTES_MIN;
+        for (bytes, count, keeps) in [(large - 1, 1, false), (large, 2, false), (large, 1, true)] {
+            let (mut sent, mut out) = (append(), BytesMut::new());
+            sent.set_entries(vec![Entry { data: vec![7; bytes].into(), ..Entry::default() }; count].into());
+            encode(&sent, &mut out);
+            let frame = out.freeze();
+            let message = decode(frame.clone()).unwrap();
+            assert!(message == sent);
+            assert_eq!(frame.as_ptr_range().contains(&message.entries[0].data.as_ptr()), keeps);
+        }
     }
 
     #[test]

@@ -12,6 +12,7 @@ use quorate_codec::announced_len;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::limits::{CLIENT_READ_BYTES, LARGE_PACKET_BYTES};
+use crate::net::read_buffer;
 
 /// Bytes of a permit.
 const UNIT_BYTES: usize = 4096;
@@ -57,8 +58,10 @@ impl Reserved {
 
     /// Grows `input` to the reserved size, and a last read beyond it. Growing with each read would copy the packet twice.
     pub fn allocate(&self, input: &mut BytesMut) {
-        if let Some((bytes, _)) = &self.0 {
-            input.reserve((bytes + CLIENT_READ_BYTES).saturating_sub(input.len()));
+        let Some((bytes, _)) = &self.0 else { return };
+        let additional = (bytes + CLIENT_READ_BYTES).saturating_sub(input.len());
+        if !input.try_reclaim(additional) {
+            read_buffer::replace(input, additional);
         }
     }
 }

@@ -7,6 +7,7 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::limits::{FRAME_BYTES_MAX, PEER_READ_AHEAD_BYTES_MAX, PEER_READ_BYTES};
+use crate::net::read_buffer;
 
 /// Version of frames with kinds of the shell.
 pub const FRAME_VERSION: u8 = 1;
@@ -169,14 +170,22 @@ pub fn take(input: &mut BytesMut, bytes_max: usize) -> Result<Option<Frame>, Fra
 
 /// Makes room for the next read of a link. Frames share the buffer, so more room means a new one and a copy of what has come: the old
 /// one is used up first, and a large frame gets all of its room at once.
+///
+/// A frame longer than `PEER_READ_BYTES` gets a buffer of about its own size, so that an entry can stay in it.
 pub fn make_room(input: &mut BytesMut) {
     if input.is_empty() && input.try_reclaim(PEER_READ_BYTES) {
+        if input.capacity() > PEER_READ_BYTES {
+            *input = BytesMut::with_capacity(PEER_READ_BYTES);
+        }
         return;
     }
-    let missing = missing(input).min(PEER_READ_AHEAD_BYTES_MAX);
-    if input.capacity() - input.len() < missing.max(1) {
-        input.reserve(missing + PEER_READ_BYTES);
+    let missing = missing(input);
+    if input.capacity() - input.len() >= missing.clamp(1, PEER_READ_BYTES) {
+        return;
     }
+    let ahead = missing.min(PEER_READ_AHEAD_BYTES_MAX.max(input.len()));
+    // With the next frame's length, that frame too is read into the right buffer.
+    read_buffer::replace(input, (ahead + LENGTH_BYTES).max(PEER_READ_BYTES.saturating_sub(input.len())));
 }
 
 /// Bytes that the frame at the front of `input` still lacks; 0 while its length has not come.
@@ -189,6 +198,16 @@ fn missing(input: &[u8]) -> usize {
 mod tests {
     use super::*;
 
+    /// Reads at most `read_bytes`, and returns whether that took more room.
+    fn read(wire: &mut BytesMut, input: &mut BytesMut, read_bytes: usize) -> bool {
+        let before = input.capacity();
+        make_room(input);
+        let count = read_bytes.min(wire.len()).min(input.capacity() - input.len());
+        assert!(count > 0, "a read without room looks like the end of the link");
+        input.put_slice(&wire.split_to(count));
+        input.capacity() != before
+    }
+
     /// How often the buffer is replaced while such frames come in such reads, and are all kept.
     fn new_buffers(frames: usize, payload_bytes: usize, read_bytes: usize) -> usize {
         let mut wire = BytesMut::new();
@@ -197,12 +216,7 @@ mod tests {
         }
         let (mut input, mut kept, mut buffers) = (BytesMut::new(), Vec::new(), 0);
         while !wire.is_empty() {
-            let before = input.capacity();
-            make_room(&mut input);
-            buffers += usize::from(input.capacity() != before);
-            let count = read_bytes.min(wire.len()).min(input.capacity() - input.len());
-            assert!(count > 0, "a read without room looks like the end of the link");
-            input.put_slice(&wire.split_to(count));
+            buffers += usize::from(read(&mut wire, &mut input, read_bytes));
             kept.extend(std::iter::from_fn(|| take(&mut input, FRAME_BYTES_MAX).unwrap()));
         }
         assert_eq!(kept.len(), frames);
@@ -214,6 +228,24 @@ mod tests {
         assert_eq!(new_buffers(2 * PEER_READ_BYTES / 128, 122, 128), 2);
         assert_eq!(new_buffers(1, 1 << 20, 16 << 10), 2);
         assert!(new_buffers(1, 4 * PEER_READ_AHEAD_BYTES_MAX, 16 << 10) <= 5);
+    }
+
+    #[test]
+    fn large_frame_has_a_buffer_of_its_own_size_whatever_came_before() {
+        for (before, read_bytes) in [(1, 1), (70_000, 16 << 10), (1 << 20, 5000), (5 << 20, usize::MAX)] {
+            let (mut input, mut last) = (BytesMut::new(), None);
+            for payload_bytes in [before, 200_000] {
+                drop(last.take());
+                let mut wire = BytesMut::new();
+                assert!(append(&mut wire, FrameKind::Message, |out| out.put_bytes(7, payload_bytes + 2)));
+                while !wire.is_empty() {
+                    read(&mut wire, &mut input, read_bytes);
+                }
+                last = take(&mut input, FRAME_BYTES_MAX).unwrap();
+            }
+            assert_eq!(last.unwrap().payload, vec![7; 200_002]);
+            assert!(input.try_reclaim(200_000) && input.capacity() < 200_100, "after {before}");
+        }
     }
 
     #[test]
