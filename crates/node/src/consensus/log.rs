@@ -32,6 +32,7 @@ pub struct StoredEntry {
 }
 
 /// Reads what the shell has written. Synchronous: it is served from the page cache or a read-ahead.
+/// Entries up to the checkpoint may disappear between any two calls.
 pub trait LogSource: Send + Sync {
     /// Entries from `low` up to and without `high`, at least one if it exists, then until `bytes_max`.
     fn entries(&self, group: GroupId, low: LogIndex, high: LogIndex, bytes_max: u64) -> Vec<StoredEntry>;
@@ -211,6 +212,13 @@ impl GroupLog {
         self.snapshot_wanted.replace(false)
     }
 
+    /// Why the source lacks an entry. Another thread drops checkpointed entries before [`GroupLog::compacted`] hears of it. Raft
+    /// sends a snapshot in place of compacted entries, and panics on unavailable ones.
+    fn missing(&self, index: u64) -> Error {
+        let is_checkpointed = index <= self.checkpoint.index;
+        Error::Store(if is_checkpointed { StorageError::Compacted } else { StorageError::Unavailable })
+    }
+
     fn in_window(&self, index: u64) -> Option<&Entry> {
         let first = self.window.front()?.index;
         let offset = usize::try_from(index.checked_sub(first)?).ok()?;
@@ -277,7 +285,7 @@ impl Storage for GroupLog {
                 entries.push(entry);
             }
             if entries.is_empty() {
-                return Err(Error::Store(StorageError::Unavailable));
+                return Err(self.missing(next));
             }
             if !complete {
                 return Ok(entries);
@@ -301,9 +309,7 @@ impl Storage for GroupLog {
         }
         match self.in_window(index) {
             Some(entry) => Ok(entry.term),
-            None => {
-                self.source.term(self.group, LogIndex(index)).ok_or(Error::Store(StorageError::Unavailable))
-            }
+            None => self.source.term(self.group, LogIndex(index)).ok_or_else(|| self.missing(index)),
         }
     }
 
@@ -330,5 +336,68 @@ impl Storage for GroupLog {
         metadata.term = self.checkpoint.term;
         metadata.set_conf_state(members.clone());
         Ok(snapshot)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A stored log that has no entries up to this index.
+    struct DroppedTo(u64);
+
+    impl LogSource for DroppedTo {
+        fn entries(&self, group: GroupId, low: LogIndex, high: LogIndex, _: u64) -> Vec<StoredEntry> {
+            let entry = |index| {
+                let term = self.term(group, index).filter(|_| index.0 > self.0)?;
+                Some(StoredEntry { index, term, entry_type: 0, data: Bytes::new(), context: Bytes::new() })
+            };
+            (low.0..high.0).map(LogIndex).map_while(entry).collect()
+        }
+
+        fn term(&self, _: GroupId, index: LogIndex) -> Option<u64> {
+            (index.0 >= self.0).then_some(1)
+        }
+
+        fn body(&self, _: GroupId, _: LogIndex) -> Option<Bytes> {
+            None
+        }
+    }
+
+    /// Ten entries with a checkpoint at 6; no compaction has been reported.
+    fn log(source: DroppedTo) -> GroupLog {
+        let start = GroupLogStart {
+            hard_state: HardState { term: 1, commit: 10, ..HardState::default() },
+            start: Position::default(),
+            last: 10,
+            checkpoint: Position { term: 1, index: 6 },
+            conf_state: ConfState { voters: vec![1, 2], ..ConfState::default() },
+        };
+        GroupLog::new(GroupId(1), Arc::new(source), start, 0)
+    }
+
+    #[test]
+    fn follower_gets_a_snapshot_for_entries_whose_compaction_is_not_reported_yet() {
+        use raft::eraftpb::MessageType::{MsgAppend, MsgSnapshot};
+        for (next, expected) in [(1, MsgSnapshot), (6, MsgSnapshot), (7, MsgAppend)] {
+            let config = raft::Config { applied: 10, ..raft::Config::new(1) };
+            let logger = slog::Logger::root(slog::Discard, slog::o!());
+            let mut leader = raft::Raft::new(&config, log(DroppedTo(6)), &logger).unwrap();
+            leader.become_candidate();
+            leader.become_leader();
+            let follower = leader.mut_prs().get_mut(2).unwrap();
+            (follower.next_idx, follower.recent_active) = (next, true);
+            leader.send_append(2);
+            assert_eq!(leader.msgs.pop().unwrap().get_msg_type(), expected, "from {next}");
+        }
+    }
+
+    #[test]
+    fn entry_that_is_missing_after_the_checkpoint_does_not_pass_for_compacted() {
+        let log = log(DroppedTo(8));
+        let unavailable = || Error::Store(StorageError::Unavailable);
+        assert_eq!(log.entries(7, 11, None, GetEntriesContext::empty(false)), Err(unavailable()));
+        assert_eq!(log.term(7), Err(unavailable()));
+        assert_eq!(log.term(5), Err(Error::Store(StorageError::Compacted)));
     }
 }
