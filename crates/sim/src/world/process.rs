@@ -111,6 +111,8 @@ pub(super) struct Process {
     pub(super) identity: Identity,
     pub(super) staged: BTreeMap<GroupId, AppliedMark>,
     pub(super) reports: Vec<NodeEvent>,
+    /// Reports of dropped entries, held until the next compaction: the daemon's worker also runs on between a drop and its report.
+    pub(super) compactions: Vec<NodeEvent>,
     pub(super) from_peers: Vec<NodeEvent>,
     pub(super) requests: VecDeque<(ConnId, ClientRequest)>,
     pub(super) work_scheduled: bool,
@@ -448,7 +450,10 @@ impl World {
             partition: self.settings.partition.clone(),
             listeners: Vec::new(),
             seed: self.random.next(),
-            memory: MemoryShares::default(),
+            memory: MemoryShares {
+                entries_bytes_max: self.features.cache_bytes as usize,
+                ..MemoryShares::default()
+            },
             site: None,
         };
         let reader = log.reader();
@@ -483,6 +488,7 @@ impl World {
             identity,
             staged: BTreeMap::new(),
             reports: Vec::new(),
+            compactions: Vec::new(),
             from_peers: Vec::new(),
             requests: VecDeque::new(),
             work_scheduled: false,

@@ -430,6 +430,8 @@ impl World {
                             return;
                         }
                         process.log_jobs.pop_front();
+                        // One thread reports both, so no compaction is heard of after the removal.
+                        process.reports.append(&mut process.compactions);
                         process.reports.push(NodeEvent::GroupRemoved(group));
                         continue;
                     }
@@ -740,6 +742,7 @@ impl World {
     /// The compaction thread looks at the log.
     pub(super) fn compact(&mut self, place: usize, generation: u64) {
         let Some(mut process) = self.take_process(place, generation) else { return };
+        process.reports.append(&mut process.compactions);
         while !process.dead && self.compact_one(place, &mut process) {}
         if !process.dead && self.random.permille(100) {
             let node = &process.node;
@@ -816,7 +819,7 @@ impl World {
                 && let Some(term) = process.reader.term(group, index)
             {
                 let (group, index) = (GroupId(group), LogIndex(index));
-                process.reports.push(NodeEvent::Compacted { group, index, term });
+                process.compactions.push(NodeEvent::Compacted { group, index, term });
             }
         }
         dropped
