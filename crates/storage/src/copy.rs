@@ -343,13 +343,22 @@ impl SegmentCopy {
         Row::decode(segment.seed(), sequence, &bytes)
     }
 
-    /// Writes the row of a record again. Only for a segment that is no longer written.
-    pub fn put(&self, segment: &SegmentHeader, row: &Row) -> io::Result<()> {
-        let sequence = row.header.stamp.sequence;
-        match row_offset(segment.first_sequence, sequence) {
-            Some(offset) => self.file.write_at(offset, &row.encode(segment.seed())),
-            None => Ok(()),
+    /// Rewrites those of these rows that are missing, damaged or unreadable. They must be consecutive, so that one read covers them.
+    /// Only for a segment that is no longer written.
+    pub fn mend(&self, segment: &SegmentHeader, rows: &[Row]) -> io::Result<()> {
+        let offset_of = |row: &Row| row_offset(segment.first_sequence, row.header.stamp.sequence);
+        let Some(first) = rows.first().and_then(offset_of) else { return Ok(()) };
+        let stored = read_up_to(self.file.as_ref(), first, rows.len() * ROW_BYTES).unwrap_or_default();
+        let (mut stored, seed) = (stored.chunks(ROW_BYTES), segment.seed());
+        for row in rows {
+            let sound = row.encode(seed);
+            if stored.next() != Some(&sound)
+                && let Some(offset) = offset_of(row)
+            {
+                self.file.write_at(offset, &sound)?;
+            }
         }
+        Ok(())
     }
 
     /// The row of the record that begins at this offset.

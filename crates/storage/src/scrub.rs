@@ -209,20 +209,18 @@ impl Walk {
 
     /// Checks the records that lie in `bytes`. The last one may be cut off if there is `more`.
     fn check(&mut self, reader: &LogReader, bytes: &[u8], more: bool, step: &mut Step) -> io::Result<()> {
-        let mut at = 0;
+        let (mut at, mut rows, seed) = (0, Vec::new(), self.header.seed());
         while let Some(rest) = bytes.get(at..).filter(|rest| !rest.is_empty()) {
-            let row = match verify(self.header.seed(), rest) {
+            let row = match verify(seed, rest) {
                 Some(found) if found.stamp.sequence == self.next.sequence => {
-                    let row = Row::of(&found, rest, crate::field::length_u32(memory(self.next.offset)));
-                    self.keep_row(&row)?;
-                    row
+                    Row::of(&found, rest, crate::field::length_u32(memory(self.next.offset)))
                 }
                 _ => {
-                    let Some(row) = self.known(reader) else { return Ok(()) };
+                    let Some(row) = self.known(reader) else { break };
                     let is_cut =
                         more && u64::try_from(rest.len()).is_ok_and(|left| left < row.header.stride());
                     if is_cut {
-                        return Ok(());
+                        break;
                     }
                     self.note(reader, &row, step)?;
                     row
@@ -230,8 +228,9 @@ impl Walk {
             };
             at += memory(row.header.stride());
             self.next = Place { offset: row.end(), sequence: self.next.sequence + 1 };
+            rows.push(row);
         }
-        Ok(())
+        self.copy.as_ref().map_or(Ok(()), |copy| copy.mend(&self.header, &rows))
     }
 
     /// What the record at this place was, as its copy says.
@@ -246,16 +245,6 @@ impl Walk {
         };
         let row = copy.row(&self.header, self.next.sequence)?;
         (u64::from(row.offset) == self.next.offset).then_some(row)
-    }
-
-    /// Makes the row of a whole record again where it is not as it should be.
-    fn keep_row(&self, row: &Row) -> io::Result<()> {
-        match &self.copy {
-            Some(copy) if copy.row(&self.header, row.header.stamp.sequence) != Some(*row) => {
-                copy.put(&self.header, row)
-            }
-            _ => Ok(()),
-        }
     }
 
     fn note(&self, reader: &LogReader, row: &Row, step: &mut Step) -> io::Result<()> {

@@ -336,6 +336,23 @@ fn walk_over_a_sound_disk_finds_nothing_and_makes_copies_that_are_missing() {
 }
 
 #[test]
+fn walk_rewrites_rows_that_are_damaged_or_cut_off() {
+    let (disk, log) = in_use();
+    let path = format!("copies/heads-{:010}", log.head.number - 1);
+    let sound = disk.content(&path).unwrap();
+    let rows = SEGMENT_HEADER_BYTES..sound.len();
+    assert!(rows.len() > 2 * crate::copy::ROW_BYTES);
+    for offset in rows.step_by(31) {
+        disk.corrupt(&path, offset as u64, 0x20).unwrap();
+        assert_eq!(scrub(&log), []);
+        assert!(disk.content(&path).unwrap() == sound, "flipped at {offset}");
+        disk.replace(&path, sound[..offset].to_vec());
+        assert_eq!(scrub(&log), []);
+        assert!(disk.content(&path).unwrap() == sound, "cut at {offset}");
+    }
+}
+
+#[test]
 fn walk_on_a_full_disk_says_so_and_the_next_one_makes_what_is_missing() {
     let (disk, log) = in_use();
     let copies: Vec<String> =
