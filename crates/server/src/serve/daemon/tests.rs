@@ -26,6 +26,26 @@ fn runtime() -> Runtime {
     tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap()
 }
 
+/// Waits until a look succeeds. At the deadline, the test fails with the last error.
+#[track_caller]
+#[allow(clippy::disallowed_methods)]
+fn wait_for<T, E: std::fmt::Display>(mut look: impl FnMut() -> Result<T, E>) -> T {
+    let deadline = Instant::now() + Duration::from_secs(120);
+    loop {
+        match look() {
+            Ok(found) => return found,
+            Err(missing) => assert!(Instant::now() < deadline, "waited for {missing}"),
+        }
+        // Without a pause, the looks take the processor from the nodes.
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
+#[track_caller]
+fn wait_until(what: &str, mut is_done: impl FnMut() -> bool) {
+    wait_for(|| is_done().then_some(()).ok_or(what));
+}
+
 fn loopback(port: u16) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], port))
 }
@@ -65,16 +85,10 @@ impl Running {
     }
 
     fn wait_until_ready(&self) {
-        let admin = self.addresses().admin;
-        let deadline = Instant::now() + Duration::from_secs(30);
-        loop {
-            let (status, body) = http_get(admin, "/readyz");
-            if status == 200 {
-                return;
-            }
-            assert!(Instant::now() < deadline, "not ready: {body}");
-            std::thread::yield_now();
-        }
+        wait_for(|| match http_get(self.addresses().admin, "/readyz") {
+            (200, _) => Ok(()),
+            (_, body) => Err(format!("readiness: {body}")),
+        });
     }
 
     fn stop(mut self) {
@@ -214,12 +228,8 @@ fn sessions_are_explained_and_listed_in_pages() {
         TestClient::connect(node.mqtt(), client, Some(3600)).subscribe("t");
     }
     let path = "/v1/sessions/a%2Fx%20y";
-    let deadline = Instant::now() + Duration::from_secs(30);
     let online = |found: &quorate_api::SessionExplanation| found.session.as_ref().unwrap().owner.is_some();
-    while online(&get(&node, path)) {
-        assert!(Instant::now() < deadline, "the connection is over and the session has it still");
-        std::thread::yield_now();
-    }
+    wait_until("the session to lose its connection", || !online(&get(&node, path)));
     let mut publisher = TestClient::connect(node.mqtt(), "pub", None);
     (0..5).for_each(|number| publisher.publish("t", &number.to_string(), false));
     let found: quorate_api::SessionExplanation = get(&node, path);

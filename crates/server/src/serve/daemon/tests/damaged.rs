@@ -41,14 +41,6 @@ fn refusal(config: &Config) -> StartError {
     Daemon::start(config, runtime.handle(), receiver).err().expect("the node must not start")
 }
 
-fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !done() {
-        assert!(Instant::now() < deadline, "{what}");
-        std::thread::yield_now();
-    }
-}
-
 #[test]
 fn node_with_a_damaged_log_joins_anew_and_keeps_the_damaged_log() {
     let folder = TestFolder::new();

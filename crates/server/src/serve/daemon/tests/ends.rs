@@ -7,15 +7,10 @@ use crate::testing::connect_packet;
 
 /// Waits until `/metrics` has this line.
 fn wait_for_line(node: &Running, wanted: &str) {
-    let deadline = Instant::now() + Duration::from_secs(20);
-    loop {
+    wait_for(|| {
         let (_, body) = http_get(node.addresses().admin, "/metrics");
-        if body.lines().any(|line| line == wanted) {
-            return;
-        }
-        assert!(Instant::now() < deadline, "no {wanted} in\n{body}");
-        std::thread::yield_now();
-    }
+        body.lines().any(|line| line == wanted).then_some(()).ok_or_else(|| format!("{wanted} in\n{body}"))
+    });
 }
 
 fn ended(node: &Running, cause: &str, count: u32) {

@@ -110,15 +110,7 @@ fn metric(node: &Running, name: &str) -> u64 {
 
 /// A connection is closed before it is counted.
 fn wait_for_metric(node: &Running, name: &str, value: u64) {
-    wait_for(&format!("{name} to be {value}"), || metric(node, name) == value);
-}
-
-fn wait_for(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while !condition() {
-        assert!(Instant::now() < deadline, "waited for {what}");
-        std::thread::yield_now();
-    }
+    wait_until(&format!("{name} to be {value}"), || metric(node, name) == value);
 }
 
 #[test]
@@ -255,7 +247,7 @@ fn new_certificates_count_for_new_connections_and_broken_ones_never() {
     let mut early = TestClient::over(open(&node, 0, b"", &first.client(None)), "early", None);
     assert!(knows(&first) && !knows(&second));
     second.write(folder.path(), "localhost");
-    wait_for("new certificates without a signal", || knows(&second));
+    wait_until("new certificates without a signal", || knows(&second));
     assert!(!knows(&first));
     early.subscribe("still/there");
 
@@ -263,12 +255,12 @@ fn new_certificates_count_for_new_connections_and_broken_ones_never() {
     let outcome = node.daemon.as_ref().unwrap().reload();
     assert!(outcome.errors[0].contains("key.pem"), "{outcome:?}");
     let kept = "quorate_certificate_reloads_total{result=\"kept\"}";
-    wait_for("the broken key to be noticed", || metric(&node, kept) > 0);
+    wait_until("the broken key to be noticed", || metric(&node, kept) > 0);
     assert!(knows(&second));
 
     third.write(folder.path(), "localhost");
     assert_eq!(node.daemon.as_ref().unwrap().reload().applied, ["listeners.tls.certificate"]);
-    wait_for("the corrected files", || knows(&third));
+    wait_until("the corrected files", || knows(&third));
     node.stop();
 }
 
@@ -417,14 +409,14 @@ fn limits_of_an_address_hold_for_the_one_in_the_proxy_header() {
     let node = start(&folder, vec![settings]);
     let from = |last: u8| format!("PROXY TCP4 192.0.2.{last} 10.0.0.1 4660 1883\r\n").into_bytes();
     let silent = dial(&node, 0, &from(7));
-    wait_for("a second one to be refused", || is_closed(dial(&node, 0, &from(7))));
+    wait_until("a second one to be refused", || is_closed(dial(&node, 0, &from(7))));
     // The socket closes first.
-    wait_for("the refusal to be counted", || {
+    wait_until("the refusal to be counted", || {
         metric(&node, "quorate_connections_refused_total{reason=\"handshakes_per_address_max\"}") > 0
     });
     assert!(connects(dial(&node, 0, &from(8))), "others are not concerned");
     drop(silent);
-    wait_for("the place to be given back", || connects(dial(&node, 0, &from(7))));
+    wait_until("the place to be given back", || connects(dial(&node, 0, &from(7))));
     node.stop();
 }
 
@@ -497,10 +489,10 @@ fn listener_refuses_what_is_above_its_own_limits() {
     let refused =
         |reason: &str| metric(&node, &format!("quorate_connections_refused_total{{reason=\"{reason}\"}}"));
     let silent = [dial(&node, 0, b""), dial(&node, 0, b"")];
-    wait_for("a third one to be refused", || is_closed(dial(&node, 0, b"")));
+    wait_until("a third one to be refused", || is_closed(dial(&node, 0, b"")));
     assert!(refused("handshakes_per_address_max") > 0);
     drop(silent);
-    wait_for("the places to be given back", || connects(dial(&node, 0, b"")));
+    wait_until("the places to be given back", || connects(dial(&node, 0, b"")));
     // Whoever has sent CONNECT takes none of these places.
     let _connected: Vec<_> =
         (0..5).map(|at| TestClient::over(dial(&node, 0, b""), &format!("c{at}"), None)).collect();

@@ -108,13 +108,10 @@ fn damage_under_a_running_node_is_found_by_the_walk_and_mended() {
         flipped[number % 3] += flip(&configs[number % 3].node.data_dir.join("log"), &payload(number)[..12]);
     }
     let passes: Vec<u64> = nodes.iter().map(|node| metric(node, "quorate_scrub_passes_total")).collect();
-    let deadline = Instant::now() + Duration::from_secs(120);
     for (place, node) in nodes.iter().enumerate() {
-        // A walk that began after the damage.
-        while metric(node, "quorate_scrub_passes_total") < passes[place] + 2 {
-            assert!(Instant::now() < deadline, "walks");
-            std::thread::yield_now();
-        }
+        wait_until("a walk that began after the damage", || {
+            metric(node, "quorate_scrub_passes_total") >= passes[place] + 2
+        });
         assert_eq!(metric(node, "quorate_damage_repaired_total"), flipped[place] as u64);
         assert_eq!(metric(node, "quorate_damage_left"), 0);
     }

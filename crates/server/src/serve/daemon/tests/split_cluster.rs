@@ -12,17 +12,6 @@ fn run_alone(config: &Config) {
     node.stop();
 }
 
-fn wait_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    loop {
-        if let Some(found) = look() {
-            return found;
-        }
-        assert!(Instant::now() < deadline, "waited for {what}");
-        std::thread::yield_now();
-    }
-}
-
 #[test]
 fn node_in_another_cluster_takes_no_clients_and_joins_without_its_data() {
     let folder = TestFolder::new();
@@ -33,12 +22,16 @@ fn node_in_another_cluster_takes_no_clients_and_joins_without_its_data() {
         starting.into_iter().map(|node| node.join().unwrap()).collect()
     });
     // The third one joined the first or the second, whoever answered.
-    let place = wait_for("one node to be apart, and two to be ready", || {
+    let place = wait_for(|| {
         let answers = nodes.iter().map(|node| http_get(node.addresses().admin, "/readyz"));
         let apart: Vec<bool> =
             answers.map(|(status, body)| status == 503 && body.contains("it takes no clients")).collect();
         let ready = nodes.iter().filter(|node| http_get(node.addresses().admin, "/readyz").0 == 200).count();
-        apart.iter().position(|apart| *apart).filter(|_| ready == 2)
+        apart
+            .iter()
+            .position(|apart| *apart)
+            .filter(|_| ready == 2)
+            .ok_or("one node to be apart, and two to be ready")
     });
     assert!(place < 2);
     let node = nodes.remove(place);
@@ -46,8 +39,8 @@ fn node_in_another_cluster_takes_no_clients_and_joins_without_its_data() {
     assert_eq!(refused.kind(), std::io::ErrorKind::ConnectionRefused);
     let (_, why) = http_get(node.addresses().admin, "/v1/why");
     assert!(why.contains("\"other_cluster\"") && why.contains("move its data away (mv "), "{why}");
-    wait_for("the others to tell of it", || {
-        http_get(nodes[0].addresses().admin, "/v1/why").1.contains("\"nodes_apart\"").then_some(())
+    wait_until("the others to tell of it", || {
+        http_get(nodes[0].addresses().admin, "/v1/why").1.contains("\"nodes_apart\"")
     });
     node.stop();
 
@@ -73,9 +66,11 @@ fn node_that_waits_for_the_other_first_ones_says_so() {
         // Dropped with this closure, so that the node ends if an assertion fails.
         let stop = stop;
         let starting = scope.spawn(|| Daemon::start(&first, runtime.handle(), stopped));
-        let (status, body) = wait_for("an answer", || {
-            std::net::TcpStream::connect(first.admin.bind).ok()?;
-            Some(http_get(first.admin.bind, "/readyz")).filter(|(_, body)| body.contains("n2 at "))
+        let (status, body) = wait_for(|| {
+            std::net::TcpStream::connect(first.admin.bind).or(Err("the admin port"))?;
+            Some(http_get(first.admin.bind, "/readyz"))
+                .filter(|(_, body)| body.contains("n2 at "))
+                .ok_or("an answer that names n2")
         });
         assert!(status == 503 && body.contains("\"started\"") && body.contains("n3 at "), "{body}");
         assert_eq!(http_get(first.admin.bind, "/livez").0, 200);
