@@ -46,10 +46,14 @@ impl Reader {
     }
 }
 
+/// Makes room for byte strings of these lengths, and for the few fields around each. A buffer that grows later is copied.
+pub(crate) fn reserve(out: &mut BytesMut, lengths: impl IntoIterator<Item = usize>) {
+    out.reserve(lengths.into_iter().map(|length| length + 64).sum());
+}
+
 /// Writes a length-prefixed byte string.
 pub(crate) fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {
-    // With room for the next few fields: a buffer that a large string has just filled would be copied for them.
-    out.reserve(bytes.len() + 64);
+    reserve(out, [bytes.len()]);
     put_count(out, bytes.len());
     out.put_slice(bytes);
 }

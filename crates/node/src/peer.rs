@@ -15,7 +15,7 @@ use quorate_state::{
 };
 
 use crate::action::PeerAddress;
-use crate::bytes_io::{Malformed, Reader, put_bytes, put_count};
+use crate::bytes_io::{Malformed, Reader, put_bytes, put_count, reserve};
 use crate::consensus::time::ToldTime;
 use crate::consensus::wire;
 use crate::edge::{DirectMessage, SessionDelivery};
@@ -326,6 +326,7 @@ impl PeerMessage {
                 put_stream(out, *group, *stream);
                 out.put_u64_le(first.0);
                 out.put_u64_le(confirmed.0);
+                reserve(out, commands.iter().map(Bytes::len));
                 put_count(out, commands.len());
                 for command in commands {
                     put_bytes(out, command);
@@ -804,9 +805,9 @@ fn put_delivery(out: &mut BytesMut, delivery: &SessionDelivery) {
         out.put_u32_le(*identifier);
     }
     if let Some(message) = &delivery.message {
-        let mut encoded = BytesMut::with_capacity(message.encoded_len());
-        message.encode(&mut encoded);
-        put_bytes(out, &encoded);
+        reserve(out, [message.encoded_len()]);
+        put_count(out, message.encoded_len());
+        message.encode(out);
     }
 }
 

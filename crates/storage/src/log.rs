@@ -16,7 +16,7 @@ use crate::bodies::Bodies;
 use crate::cache::{Cached, Origin, Place};
 use crate::copy::{CopyWriter, Row};
 use crate::disk::{Disk, DiskFile, PAGE_BYTES, is_no_space, leaves};
-use crate::field::length_u32;
+use crate::field::{length_u32, memory};
 use crate::index::{Position, SegmentState};
 use crate::limits::{
     APPEND_BYTES_MAX, BODY_FILE_BYTES_DEFAULT, BULK_SYNC_BYTES, CACHE_BYTES_DEFAULT,
@@ -446,6 +446,7 @@ impl Log {
         let mut positions = Vec::with_capacity(drafts.len());
         let mut buffer = std::mem::take(&mut self.buffer);
         buffer.clear();
+        buffer.reserve(memory(bytes));
         for draft in drafts {
             let (at, offset) = (buffer.len(), start + buffer.len() as u64);
             let offset = u32::try_from(offset).expect("segments are below 4 GiB");

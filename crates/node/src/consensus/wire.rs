@@ -6,7 +6,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use raft::eraftpb::{ConfState, Entry, EntryType, Message, MessageType, Snapshot};
 
-use crate::bytes_io::{Malformed, Reader, put_bytes, put_count};
+use crate::bytes_io::{Malformed, Reader, put_bytes, put_count, reserve};
 use crate::limits::UNCOPIED_ENTRY_BYTES_MIN;
 
 /// Bytes of an encoded entry without data and context.
@@ -36,6 +36,7 @@ pub fn encode(message: &Message, out: &mut BytesMut) {
     }
     out.put_u8(u8::from(message.reject));
     put_bytes(out, &message.context);
+    reserve(out, message.entries.iter().flat_map(|entry| [entry.data.len(), entry.context.len()]));
     put_count(out, message.entries.len());
     for entry in message.entries.iter() {
         out.put_u8(entry_type_code(entry.get_entry_type()));

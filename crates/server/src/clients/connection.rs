@@ -459,6 +459,8 @@ impl ConnectionTask {
     fn handle_mailbox(&mut self) {
         let events = self.mailbox.take_events();
         if !events.is_empty() {
+            // A buffer that grows with each message is copied again and again.
+            self.client.output().reserve(events.iter().map(delivery_bytes).sum());
             let accepted_before = self.accepted;
             let (client, out, metrics) = (&mut self.client, self.out.get(), &self.shared.metrics);
             let (accepted, publishes) = (&mut self.accepted, &mut self.publishes);
@@ -747,6 +749,14 @@ impl ConnectionTask {
             self.mailbox.arrived().await;
         }
     }
+}
+
+/// About how much output an event makes, if it delivers a message of the session.
+fn delivery_bytes(event: &ClientEvent) -> usize {
+    /// The packet's header, and the properties that a delivery usually adds.
+    const FRAMING_BYTES: usize = 16;
+    let ClientEvent::Deliver(delivery) = event else { return 0 };
+    delivery.message.as_ref().map_or(0, |message| message.encoded_len() + FRAMING_BYTES)
 }
 
 /// Whether direct deliveries are taken out of the mailbox now.
