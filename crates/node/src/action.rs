@@ -183,6 +183,8 @@ pub enum Action {
     RemoveGroup(GroupId),
     /// This node was removed from its cluster: it is to end.
     Removed,
+    /// Control has declared this incarnation of a peer dead, perhaps before this node started: give up the messages to and from it.
+    Dead(NodeId, Incarnation),
     /// Identities that are gone for good, all of them: a node that comes with one of these is told so.
     Gone(Vec<NodeId>),
 }

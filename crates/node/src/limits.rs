@@ -239,6 +239,10 @@ pub const LISTING_BODIES_MAX: usize = 64;
 /// Log bytes of a group after which it is checkpointed.
 pub const CHECKPOINT_LOG_BYTES: u64 = 16 * 1024 * 1024;
 
+/// Entries of a group after which it is checkpointed. A start replays them one by one, and at light load more than a hundred thousand
+/// fit in `CHECKPOINT_LOG_BYTES`.
+pub const CHECKPOINT_ENTRIES: u64 = 16_384;
+
 /// Changed routes, subscriptions and retained topics of a group after which it is checkpointed. The worker encodes them in one turn, and
 /// the hundreds of thousands that fit in `CHECKPOINT_LOG_BYTES` would cost it its lease.
 pub const CHECKPOINT_RECORDS: usize = 16_384;

@@ -821,6 +821,7 @@ impl Node {
             self.stop(&reason);
         }
         self.note_leadership(now);
+        self.actions.extend(self.turn.notes.drain(..).map(Action::Note));
         let effects = std::mem::take(&mut self.turn.effects);
         for (group, effect) in effects {
             self.effect(group, effect);
@@ -831,10 +832,6 @@ impl Node {
             self.route_wills(now);
         }
         self.follow_hand_overs(now);
-        for (group, members) in std::mem::take(&mut self.turn.memberships) {
-            let note = format!("voters {:?}, learners {:?}", members.voters, members.learners);
-            self.actions.push_back(Action::Note(Note::Membership(group, note)));
-        }
         for (group, round) in std::mem::take(&mut self.turn.reads) {
             self.round_done(group, round, now);
         }
@@ -1011,7 +1008,7 @@ impl Node {
         self.turn.effects = turn.effects;
         self.turn.applied = turn.applied;
         self.turn.reads = turn.reads;
-        self.turn.memberships = turn.memberships;
+        self.turn.notes = turn.notes;
     }
 }
 

@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use crate::disk::DiskFile;
-use crate::record::{Draft, Kind, SegmentHeader};
+use crate::limits::READ_AHEAD_GAP_BYTES_MAX;
+use crate::record::{Draft, Kind, RECORD_HEADER_BYTES, SegmentHeader};
 use crate::{Group, HardState, Index, Term};
 
 /// Place of an entry.
@@ -23,6 +24,18 @@ pub struct Position {
 }
 
 const _: () = assert!(size_of::<Position>() == 12);
+
+impl Position {
+    /// Length of the record, without padding.
+    pub fn record_bytes(self) -> u64 {
+        RECORD_HEADER_BYTES as u64 + u64::from(self.payload_bytes)
+    }
+
+    /// Offset of the record's end.
+    pub fn end(self) -> u64 {
+        u64::from(self.offset) + self.record_bytes()
+    }
+}
 
 /// Entries and marks of one group.
 #[derive(Default)]
@@ -52,6 +65,20 @@ impl GroupIndex {
     pub fn position(&self, index: Index) -> Option<Position> {
         let slot = usize::try_from(index.checked_sub(self.floor + 1)?).ok()?;
         self.entries.get(slot).copied()
+    }
+
+    /// `first`, the place of entry `index`, and the places of the next entries that one read of up to `bytes_max` should include.
+    pub fn run(&self, index: Index, first: Position, bytes_max: u64) -> Vec<Position> {
+        let mut following = (index + 1..).map_while(|index| self.position(index));
+        let next = |last: &Position| {
+            let near = last.end()..=last.end() + READ_AHEAD_GAP_BYTES_MAX;
+            following.next().filter(|next| {
+                next.segment == first.segment
+                    && near.contains(&u64::from(next.offset))
+                    && next.end() <= u64::from(first.offset) + bytes_max
+            })
+        };
+        std::iter::successors(Some(first), next).collect()
     }
 
     /// Term of an entry, or of the floor.

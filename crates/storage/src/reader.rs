@@ -22,7 +22,7 @@ use crate::field::memory;
 use crate::index::{LogIndex, Position};
 use crate::limits::MENDED_AT_ONCE;
 use crate::payload::{Offer, Payload, PayloadSource, Sources};
-use crate::record::{Header, Kind, RECORD_HEADER_BYTES, SegmentHeader, split_payload, verify};
+use crate::record::{Header, Kind, SegmentHeader, split_payload, verify};
 use crate::recovery::LostEntry;
 use crate::segment::segment_name;
 use crate::{Group, Index, Term};
@@ -117,7 +117,6 @@ struct Located {
     term: Term,
     file: Arc<dyn DiskFile>,
     header: SegmentHeader,
-    end: u32,
 }
 
 impl LogReader {
@@ -353,49 +352,58 @@ impl LogReader {
         let position = group.position(index)?;
         let term = group.term(index)?;
         let segment = state.segments.get(&position.segment)?;
-        Some(Located { position, term, file: segment.file.clone(), header: segment.header, end: segment.end })
+        Some(Located { position, term, file: segment.file.clone(), header: segment.header })
     }
 
-    /// Reads a record and its neighbours into the cache; `None` if it does not validate.
+    /// Reads a record and the next ones of its group into the cache; `None` if it does not validate.
     fn read_record(
         &self,
         group: Group,
         index: Index,
         located: &Located,
     ) -> Result<Option<Cached>, ReadError> {
-        let Position { segment, offset, payload_bytes } = located.position;
-        let seed = located.header.seed();
-        let wanted = RECORD_HEADER_BYTES as u64 + u64::from(payload_bytes);
+        let (first, seed) = (located.position, located.header.seed());
         let ahead = self.shared.drains.lock().read_bytes(group, index);
-        let available = u64::from(located.end.saturating_sub(offset));
-        let length = memory(wanted.max(ahead.min(available)));
-        let chunk = read_up_to(located.file.as_ref(), u64::from(offset), length).map_err(|source| {
-            ReadError::Io { file: segment_name(segment), offset: u64::from(offset), source }
+        let run = self.shared.index.read().groups.get(&group).map(|group| group.run(index, first, ahead));
+        let Some(run) = run else { return Ok(None) };
+        let chunk = read_run(located.file.as_ref(), &run).map_err(|source| ReadError::Io {
+            file: segment_name(first.segment),
+            offset: u64::from(first.offset),
+            source,
         })?;
-        let chunk = Bytes::from(chunk);
-        let Some(header) = verify(seed, &chunk) else { return Ok(None) };
-        let is_wanted = matches!(header.kind, Kind::Entry | Kind::EntryCopy)
-            && header.group == group
-            && header.index == index
-            && header.term == located.term;
-        let Some(found) = is_wanted.then(|| cached_of(&chunk, 0, &header)).flatten() else { return Ok(None) };
-        self.remember_chunk(segment, offset, seed, &chunk);
+        let mut at = 0;
+        let check = |(position, index): (&Position, Index)| {
+            let header = verify(seed, chunk.get(at..)?)?;
+            let is_wanted = matches!(header.kind, Kind::Entry | Kind::EntryCopy)
+                && (header.group, header.index) == (group, index);
+            let cached = cached_of(&chunk, at, &header).filter(|_| is_wanted)?;
+            at += memory(position.record_bytes());
+            Some((Place::Log(position.segment, position.offset), cached))
+        };
+        // Damage further on is reported to whoever asks for that entry.
+        let valid: Vec<_> = run.iter().zip(index..).map_while(check).collect();
+        let Some((_, found)) = valid.first().filter(|(_, found)| found.term == located.term).cloned() else {
+            return Ok(None);
+        };
+        let mut cache = self.shared.cache.lock();
+        for (place, cached) in valid {
+            cache.insert(place, cached, Origin::Read);
+        }
         Ok(Some(found))
     }
+}
 
-    fn remember_chunk(&self, segment: u32, offset: u32, seed: u32, chunk: &Bytes) {
-        let mut cache = self.shared.cache.lock();
-        let mut at = 0usize;
-        while let Some(header) = chunk.get(at..).and_then(|rest| verify(seed, rest)) {
-            if matches!(header.kind, Kind::Entry | Kind::EntryCopy)
-                && let Some(cached) = cached_of(chunk, at, &header)
-                && let Ok(relative) = u32::try_from(at)
-            {
-                cache.insert(Place::Log(segment, offset + relative), cached, Origin::Read);
-            }
-            at += memory(header.stride());
-        }
+/// The records at these ascending places, back to back, as far as the file has them. What lies between them is neither checked nor
+/// kept: all groups share the log, so each would pay for all of it.
+fn read_run(file: &dyn DiskFile, run: &[Position]) -> io::Result<Bytes> {
+    let (Some(first), Some(last)) = (run.first(), run.last()) else { return Ok(Bytes::new()) };
+    let start = u64::from(first.offset);
+    let span = read_up_to(file, start, memory(last.end() - start))?;
+    if run.len() == 1 {
+        return Ok(span.into());
     }
+    let record = |at: &Position| span.get(memory(u64::from(at.offset) - start)..memory(at.end() - start));
+    Ok(run.iter().map_while(record).collect::<Vec<_>>().concat().into())
 }
 
 fn entry_of(index: Index, cached: Cached) -> EntryRecord {

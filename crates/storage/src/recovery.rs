@@ -602,7 +602,10 @@ impl Replay {
         match record.kind {
             Kind::Entry => {
                 segment.cover(record.group, record.index);
-                group.entries.split_off(&record.index);
+                // Splitting allocates, even if nothing is split off.
+                if group.entries.last_key_value().is_some_and(|(last, _)| *last >= record.index) {
+                    group.entries.split_off(&record.index);
+                }
                 group.entries.insert(record.index, (position, record.term));
             }
             Kind::EntryCopy => {

@@ -17,7 +17,7 @@ use quorate_state::{BackupId, BatchBuilder, CONTROL, Effect, GroupId, LogIndex, 
 use raft::eraftpb::{ConfChangeV2, ConfState, Entry, EntryType, HardState, Message, MessageType};
 use raft::{Config, GetEntriesContext, RawNode, ReadOnlyOption, SnapshotStatus, StateRole, Storage};
 
-use crate::action::{Action, LogRecord};
+use crate::action::{Action, LogRecord, Note};
 use crate::consensus::catch_up::CatchUp;
 use crate::consensus::log::{GroupLog, Position};
 use crate::consensus::time::{GroupTime, ToldTime, WallTime};
@@ -46,8 +46,8 @@ pub struct Turn {
     pub installs: Vec<(GroupId, Position)>,
     /// Checkpoints to write: parts of a backup.
     pub checkpoints: Vec<Action>,
-    /// Membership changes applied.
-    pub memberships: Vec<(GroupId, ConfState)>,
+    /// What operators are told of the entries that were applied.
+    pub notes: Vec<Note>,
     /// Retained reads and lease rounds that are now linearizable: group and number of the round.
     pub reads: Vec<(GroupId, u64)>,
     /// Why the node cannot go on.
@@ -83,6 +83,8 @@ pub struct Group {
     shown: BTreeMap<u64, Shown>,
     /// What others knew to be committed when this node started.
     committed_elsewhere: Position,
+    /// What was committed here when this node started. Applying it again is no news to operators.
+    committed_at_start: u64,
     applied: Position,
     catch_up: CatchUp,
     /// As leader: where the log ended at the last ticks, oldest first.
@@ -183,6 +185,7 @@ impl Group {
         let mut group = Group {
             id,
             me,
+            committed_at_start: raw.raft.raft_log.committed,
             raw,
             level_written: level_of(&machine),
             machine,
@@ -907,6 +910,7 @@ impl Group {
         for entry in committed {
             assert!(entry.index == self.applied.index + 1, "an entry applied out of order");
             let index = LogIndex(entry.index);
+            let is_news = entry.index > self.committed_at_start;
             self.log_bytes += entry.data.len() as u64;
             match entry.get_entry_type() {
                 EntryType::EntryNormal => {
@@ -920,12 +924,24 @@ impl Group {
                 }
                 EntryType::EntryConfChange | EntryType::EntryConfChangeV2 => {
                     self.machine.skip(index);
-                    self.apply_membership(entry.context, turn);
+                    if self.apply_membership(entry.context, turn) && is_news {
+                        let ConfState { voters, learners, .. } = &self.members;
+                        turn.notes.push(Note::Membership(
+                            self.id,
+                            format!("voters {voters:?}, learners {learners:?}"),
+                        ));
+                    }
                 }
             }
             self.applied = Position { index: entry.index, term: entry.term };
             for effect in &effects {
                 has_defined |= matches!(effect, Effect::Defined(_));
+                if let Effect::NodeDown { node, incarnation } = effect
+                    && is_news
+                    && *node != self.me
+                {
+                    turn.notes.push(Note::NodeDown(*node, *incarnation));
+                }
                 // Now and not after the turn: the entries that follow are not part of it.
                 if let Effect::Cut { backup, node } = effect
                     && *node == self.me
@@ -942,21 +958,19 @@ impl Group {
         turn.applied.push(self.id);
     }
 
-    fn apply_membership(&mut self, context: Bytes, turn: &mut Turn) {
+    /// False if Raft refuses the change because it does not fit its state, which it does on every replica alike.
+    fn apply_membership(&mut self, context: Bytes, turn: &mut Turn) -> bool {
         let change = membership::decode(context).expect("a checksummed entry that this code encoded");
-        // Raft refuses a change that does not fit its state, on every replica alike; then nothing changes.
-        if let Ok(members) = self.raw.apply_conf_change(&change) {
-            let stays = is_member(&members, self.me.0);
-            let raft = &mut self.raw.raft;
-            if !stays && raft.state == StateRole::Leader {
-                // It was elected while the change was underway. Raft counts on a leader being a member.
-                raft.become_follower(raft.term, 0);
-            }
-            self.members = members.clone();
-            self.forget_shown();
-            self.write_commit(turn);
-            turn.memberships.push((self.id, members));
+        let Ok(members) = self.raw.apply_conf_change(&change) else { return false };
+        let raft = &mut self.raw.raft;
+        if !is_member(&members, self.me.0) && raft.state == StateRole::Leader {
+            // It was elected while the change was underway. Raft counts on a leader being a member.
+            raft.become_follower(raft.term, 0);
         }
+        self.members = members;
+        self.forget_shown();
+        self.write_commit(turn);
+        true
     }
 
     fn update_leading(&mut self, now: Duration, wall: Option<WallTime>) {
@@ -1006,13 +1020,14 @@ impl Group {
 
     /// Whether a checkpoint is due: the log has grown, or a snapshot needs a newer one.
     pub fn checkpoint_due(&self) -> bool {
-        let behind = self.raw.store().checkpoint().index < self.applied.index;
+        let entries = self.applied.index.saturating_sub(self.checkpoint().index);
         // A program that does not speak a new level is to find it here, before it finds records of that level in the checkpoints of partitions.
         let wanted = self.raw.store().take_snapshot_wanted()
             || self.log_bytes >= limits::CHECKPOINT_LOG_BYTES
+            || entries >= limits::CHECKPOINT_ENTRIES
             || self.machine.changed_records() >= limits::CHECKPOINT_RECORDS
             || level_of(&self.machine) > self.level_written;
-        self.checkpoint_underway.is_none() && !self.installing && behind && wanted
+        self.checkpoint_underway.is_none() && !self.installing && entries > 0 && wanted
     }
 
     /// Takes a checkpoint of what changed since the last one; `None` when one is underway or nothing is new.

@@ -388,7 +388,7 @@ impl Node {
             }
             return;
         }
-        self.actions.push_back(Action::Note(Note::NodeDown(node, incarnation)));
+        self.actions.push_back(Action::Dead(node, incarnation));
         self.previous_gone(|previous| previous.node == node && previous.incarnation <= incarnation);
     }
 

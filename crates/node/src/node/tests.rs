@@ -32,6 +32,7 @@ mod once;
 mod pace;
 mod quiet;
 mod refused;
+mod replay;
 mod retained;
 mod shares;
 mod takeover;

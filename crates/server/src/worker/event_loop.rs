@@ -364,6 +364,13 @@ impl Worker {
             Action::RestRead { number, rest } => self.context.operations.rest_read(number, rest),
             Action::Joined { disk, decision, peers } => self.context.joins.decided(disk, (decision, peers)),
             Action::RemoveGroup(group) => self.queue_checkpoint_job(CheckpointJob::RemoveGroup(group)),
+            Action::Dead(node, incarnation) => {
+                if let Some(links) = &self.context.links {
+                    links.declare_dead(node, incarnation);
+                    let marked = self.context.router.routing.write().node_gone(node);
+                    self.context.router.marks_answered(marked);
+                }
+            }
             Action::Gone(gone) => {
                 if let Some(links) = &self.context.links {
                     links.set_gone(gone);
@@ -400,11 +407,6 @@ impl Worker {
                 log_note(&note);
                 if let (Note::NodeUp(node, incarnation), Some(links)) = (&note, &self.context.links) {
                     links.declare_live(*node, *incarnation);
-                }
-                if let (Note::NodeDown(node, incarnation), Some(links)) = (&note, &self.context.links) {
-                    links.declare_dead(*node, *incarnation);
-                    let marked = self.context.router.routing.write().node_gone(*node);
-                    self.context.router.marks_answered(marked);
                 }
                 if let Note::Leading { handed_over: false, .. } = note {
                     self.context.metrics.elections.add(1);

@@ -269,6 +269,7 @@ impl Sites {
             | Action::Definitions(_)
             | Action::Elsewhere(_)
             | Action::Dropped(..)
+            | Action::Dead(..)
             | Action::Gone(_) => {}
             Action::SendSnapshot { .. }
             | Action::InstallSnapshot { .. }

@@ -313,6 +313,14 @@ impl World {
             Action::Lost(reason) | Action::Stop(reason) => {
                 panic!("node {} stopped: {reason}", process.node.id())
             }
+            Action::Dead(node, incarnation) => {
+                self.history.marks.hit(Mark::NodeDeclaredDead);
+                process.dead_nodes.insert(node, incarnation);
+                for (conn, number) in process.routing.node_gone(node) {
+                    self.tell_marked(place, process, conn, number);
+                }
+                self.connections_forsaken(node, incarnation);
+            }
             Action::Note(Note::Leading { group, term, .. }) => self.observe_leading(process, group, term),
             Action::Note(note) => {
                 if let Note::Membership(..) = note {
@@ -320,14 +328,6 @@ impl World {
                 }
                 if let Note::NodeUp(node, incarnation) = note {
                     process.saw(node, incarnation);
-                }
-                if let Note::NodeDown(node, incarnation) = note {
-                    self.history.marks.hit(Mark::NodeDeclaredDead);
-                    process.dead_nodes.insert(node, incarnation);
-                    for (conn, number) in process.routing.node_gone(node) {
-                        self.tell_marked(place, process, conn, number);
-                    }
-                    self.connections_forsaken(node, incarnation);
                 }
                 self.note(|| format!("node {}: {note:?}", process.node.id()));
             }

@@ -20,3 +20,17 @@ fn many_small_records_are_checkpointed_long_before_the_log_is_large() {
         [CONTROL, home("gateway")].iter().all(|group| records(world, *group) >= limits::CHECKPOINT_RECORDS)
     });
 }
+
+#[test]
+fn many_small_entries_are_checkpointed_long_before_the_log_is_large() {
+    let mut world = World::new(1);
+    world.until("ready", World::ready);
+    world.connect(1, 1, "sensor", DURABLE);
+    let group = home("sensor");
+    for number in 1..=limits::CHECKPOINT_ENTRIES {
+        world.publish(1, 1, number, "state", group, true);
+    }
+    world.until("a checkpoint", |world| {
+        world.members[&NodeId(1)].node.checkpointed(group).0 > limits::CHECKPOINT_ENTRIES
+    });
+}
