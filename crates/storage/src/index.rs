@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use crate::disk::DiskFile;
-use crate::limits::READ_AHEAD_GAP_BYTES_MAX;
 use crate::record::{Draft, Kind, RECORD_HEADER_BYTES, SegmentHeader};
 use crate::{Group, HardState, Index, Term};
 
@@ -67,14 +66,13 @@ impl GroupIndex {
         self.entries.get(slot).copied()
     }
 
-    /// `first`, the place of entry `index`, and the places of the next entries that one read of up to `bytes_max` should include.
+    /// `first`, the place of entry `index`, and the places of the next entries that one read of up to `bytes_max` can include.
     pub fn run(&self, index: Index, first: Position, bytes_max: u64) -> Vec<Position> {
         let mut following = (index + 1..).map_while(|index| self.position(index));
         let next = |last: &Position| {
-            let near = last.end()..=last.end() + READ_AHEAD_GAP_BYTES_MAX;
             following.next().filter(|next| {
                 next.segment == first.segment
-                    && near.contains(&u64::from(next.offset))
+                    && next.offset > last.offset
                     && next.end() <= u64::from(first.offset) + bytes_max
             })
         };

@@ -37,12 +37,9 @@ pub const CACHE_BYTES_DEFAULT: u64 = 64 << 20;
 /// What a cached entry costs beside its payload: key, queue slot, two handles.
 pub const CACHE_ENTRY_OVERHEAD_BYTES: u64 = 160;
 
-/// Bytes that one cache miss reads from the disk, at least the wanted record. Sequential drains of a backlog then
+/// Bytes that one cache miss reads from the disk at most, unless the wanted record is larger. Sequential drains of a backlog then
 /// miss once per chunk.
 pub const READ_AHEAD_BYTES: u64 = 256 << 10;
-
-/// Bytes of other groups' records that a read ahead passes over. Beyond that, another read costs less than copying them.
-pub const READ_AHEAD_GAP_BYTES_MAX: u64 = 4 << 10;
 
 /// Size of a body file unless configured: a file is built in memory and written whole.
 pub const BODY_FILE_BYTES_DEFAULT: u64 = 16 << 20;

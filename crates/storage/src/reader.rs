@@ -394,7 +394,8 @@ impl LogReader {
 }
 
 /// The records at these ascending places, back to back, as far as the file has them. What lies between them is neither checked nor
-/// kept: all groups share the log, so each would pay for all of it.
+/// kept: all groups share the log, so each would pay for all of it. It is read all the same, because a scrub empties the page
+/// cache, and separate reads would each wait for the device.
 fn read_run(file: &dyn DiskFile, run: &[Position]) -> io::Result<Bytes> {
     let (Some(first), Some(last)) = (run.first(), run.last()) else { return Ok(Bytes::new()) };
     let start = u64::from(first.offset);

@@ -1,7 +1,7 @@
 //! What a read of one group brings into the cache.
 
 use super::*;
-use crate::limits::{CACHE_ENTRY_OVERHEAD_BYTES, READ_AHEAD_GAP_BYTES_MAX};
+use crate::limits::{CACHE_ENTRY_OVERHEAD_BYTES, READ_AHEAD_BYTES};
 
 const ENTRIES: Index = 40;
 
@@ -37,9 +37,10 @@ fn drain_reads_ahead_in_its_own_group_only() {
 }
 
 #[test]
-fn entries_that_lie_far_apart_are_read_singly() {
-    let reader = interleaved(READ_AHEAD_GAP_BYTES_MAX).1.reader();
-    reader.entries(1, 1, 11, u64::MAX).unwrap();
+fn reading_ahead_passes_over_wide_gaps_up_to_its_limit() {
+    let reader = interleaved(READ_AHEAD_BYTES / 9).1.reader();
+    // The second miss begins a drain.
+    reader.entries(1, 1, 3, u64::MAX).unwrap();
     assert_eq!(reader.cache_bytes(), cost_up_to(10));
 }
 
