@@ -7,7 +7,7 @@
 //! Limits: `DISK_HANG`, `DISK_TRUST_AFTER`, `DISK_UNFIT_EVERY`, `DISK_UNFIT_BELIEVED`.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use quorate_state::NodeId;
 
@@ -21,6 +21,8 @@ pub(super) struct DiskWatch {
     hung_at: Option<Duration>,
     /// When other nodes were last seen to be late.
     late: BTreeMap<NodeId, Duration>,
+    /// Members that were, at the last look, in time with entries that this node's disk lacks.
+    ahead: BTreeSet<NodeId>,
     /// This node's disk has little room.
     low: bool,
     /// Too much waits for this node's disk.
@@ -47,9 +49,24 @@ impl DiskWatch {
 
     /// Notes what can be seen now.
     pub(super) fn look(&mut self, now: Duration) {
-        if self.underway.front().is_some_and(|(_, since)| now.saturating_sub(*since) >= DISK_HANG) {
+        self.ahead.clear();
+        if self.hangs(now) {
             self.hung_at = Some(now);
         }
+    }
+
+    fn hangs(&self, now: Duration) -> bool {
+        self.underway.front().is_some_and(|(_, since)| now.saturating_sub(*since) >= DISK_HANG)
+    }
+
+    /// A member has written in time what this node has not written yet.
+    pub(super) fn note_ahead(&mut self, node: NodeId) {
+        self.ahead.insert(node);
+    }
+
+    /// Whether this node's disk hangs right now, while that of the other node is seen to write.
+    pub(super) fn is_outrun_by(&self, node: NodeId, now: Duration) -> bool {
+        self.hangs(now) && self.ahead.contains(&node)
     }
 
     /// A member has not written what it was sent `DISK_HANG` ago.

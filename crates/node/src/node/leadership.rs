@@ -135,9 +135,13 @@ impl Node {
         self.disk.look(now);
         for group in self.leads.iter().filter_map(|id| self.groups.get(id)) {
             let last = group.last_before_hang();
-            for (member, at) in group.progress() {
+            let progress = group.progress();
+            let own = progress.iter().find(|(member, _)| *member == self.id).map(|(_, at)| *at);
+            for (member, at) in progress {
                 if member != self.id && at.0 < last {
                     self.disk.is_late(member, now);
+                } else if own.is_some_and(|own| at > own) {
+                    self.disk.note_ahead(member);
                 }
             }
         }
@@ -174,12 +178,15 @@ impl Node {
         let progress = group.progress();
         let caught_up = |node: &NodeId| progress.iter().any(|(member, at)| member == node && at.0 >= floor);
         let order = self.leaders_of(group);
-        let mut fit = order.iter().filter(|node| {
-            let is_there =
-                self.peers_up.contains(node) && caught_up(node) && self.disk.trusts(**node, self.now);
-            if **node == self.id { stays } else { is_there && is_to_lead(self.control(), **node) }
+        let can_lead = |node: &NodeId| {
+            self.peers_up.contains(node) && caught_up(node) && is_to_lead(self.control(), *node)
+        };
+        let fit = order.iter().find(|node| {
+            if **node == self.id { stays } else { can_lead(node) && self.disk.trusts(**node, self.now) }
         });
-        let Some(best) = fit.next().copied().filter(|best| *best != self.id) else { return };
+        // A disk that has little room, or hung a moment ago, is still better than one that hangs now.
+        let writing = || order.iter().find(|node| self.disk.is_outrun_by(**node, self.now) && can_lead(node));
+        let Some(best) = fit.or_else(writing).copied().filter(|best| *best != self.id) else { return };
         if let Some(group) = self.groups.get_mut(&id) {
             group.transfer(best);
         }

@@ -44,6 +44,22 @@ impl World {
         self.event(node, Event::Operate { number, operation });
     }
 
+    /// The disk of control's leader hangs. It must lose all its groups in time, and they must then stay where they are.
+    fn hang_leader_and_expect_hand_over(&mut self) {
+        let hung = self.leader_of_control();
+        self.hung.insert(hung, None);
+        self.operated.clear();
+        self.ask_control(NodeId(hung.0 % 3 + 1), 2);
+        let until = self.now + DISK_HANG * 2;
+        self.until("time passed", |world| world.now > until);
+        assert!(!self.leads_any(hung));
+        assert_eq!(self.operated.len(), 1);
+        let before = self.terms();
+        let until = self.now + DISK_UNFIT_EVERY;
+        self.until("time passed", |world| world.now > until);
+        assert_eq!(self.terms(), before);
+    }
+
     pub(super) fn leader_of_control(&self) -> NodeId {
         let (_, member) = self.members.first_key_value().unwrap();
         let status = member.node.status(false, self.now);
@@ -106,6 +122,32 @@ fn leadership_stays_where_it_is_while_all_disks_are_not_trusted() {
     world.until("time passed", |world| world.now > until);
     assert_eq!(world.terms(), before);
     assert!(world.ready());
+}
+
+#[test]
+fn leader_whose_disk_hangs_hands_on_to_disks_that_have_just_recovered() {
+    let mut world = World::new(3);
+    world.until("ready", World::ready);
+    world.hang_all(world.leader_of_control());
+    let until = world.now + DISK_HANG + Duration::from_millis(100);
+    world.until("all have hung", |world| world.now > until);
+    world.heal_all();
+    let until = world.now + Duration::from_millis(200);
+    world.until("all have said so", |world| world.now > until);
+    world.hang_leader_and_expect_hand_over();
+}
+
+#[test]
+fn leader_whose_disk_hangs_hands_on_to_disks_with_little_room() {
+    let mut world = World::new(3);
+    world.until("ready", World::ready);
+    for low in [1, 2].map(NodeId) {
+        world.event(low, Event::DiskLow(true));
+    }
+    let until = world.now + DISK_UNFIT_BELIEVED;
+    world.until("time passed", |world| world.now > until);
+    assert!(!world.leads_any(NodeId(1)) && !world.leads_any(NodeId(2)));
+    world.hang_leader_and_expect_hand_over();
 }
 
 #[test]
