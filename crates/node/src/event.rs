@@ -104,7 +104,8 @@ pub enum Event {
     /// Answer to `Action::FollowHandOvers`.
     HandOversArrived(u64),
     /// Whether the log takes nothing more for now, from now on: too much waits for the disk. Entries of peers are then dropped, as if they
-    /// were lost on their way, and none are proposed. The little that must be written all the same (terms, votes) is still handed over.
+    /// were lost on their way, and none are proposed. The little that must be written all the same is still handed over: terms, votes,
+    /// and one proposal per group while the disk hangs.
     LogFull(bool),
     /// Whether this node's disk has little room, from now on: it is then not to lead what others can lead.
     DiskLow(bool),

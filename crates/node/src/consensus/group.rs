@@ -638,6 +638,12 @@ impl Group {
             && self.refused_at.is_none_or(|at| now.saturating_sub(at) >= limits::TICK)
     }
 
+    /// Whether every entry of this replica is on its disk.
+    pub fn has_persisted_all(&self) -> bool {
+        let log = &self.raw.raft.raft_log;
+        log.persisted == log.last_index()
+    }
+
     /// Whether there is something for an entry.
     pub fn has_proposals(&self, now: Duration) -> bool {
         self.leading.as_ref().is_some_and(|leading| !leading.intake.is_empty()) || self.is_due(now)

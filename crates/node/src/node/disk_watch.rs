@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use quorate_state::NodeId;
 
+use crate::consensus::group::Group;
 use crate::limits::{DISK_HANG, DISK_TRUST_AFTER, DISK_UNFIT_BELIEVED, DISK_UNFIT_EVERY};
 
 /// Writes underway, oldest first.
@@ -92,6 +93,12 @@ impl DiskWatch {
     /// Whether it does not.
     pub(super) fn is_log_full(&self) -> bool {
         self.full
+    }
+
+    /// Whether the log has room for an entry of a group that this node leads. A full log on a hung disk still takes one per group:
+    /// only an entry shows which member is writing and can take the group over.
+    pub(super) fn admits_proposal(&self, group: &Group, now: Duration) -> bool {
+        !self.full || (self.hangs(now) && group.has_persisted_all())
     }
 
     /// Whether the others are to be told now that this node's disk is not fit to lead.

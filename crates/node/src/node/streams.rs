@@ -228,7 +228,8 @@ impl Node {
                 || (id == CONTROL && !self.losses.unproposed.is_empty())
         };
         let waits = |group: &Group| group.may_propose(now) && (group.has_proposals(now) || news(group));
-        !self.disk.is_log_full() && self.proposers().filter_map(|id| self.groups.get(&id)).any(waits)
+        let mut groups = self.proposers().filter_map(|id| self.groups.get(&id));
+        groups.any(|group| self.disk.admits_proposal(group, now) && waits(group))
     }
 
     /// The groups led here that may have something for an entry.
@@ -350,12 +351,12 @@ impl Node {
 
     /// As leader of groups: proposes what has gathered, one entry per group.
     pub(super) fn propose(&mut self, now: Duration) {
-        if self.disk.is_log_full() {
-            return;
-        }
         let leads: Vec<GroupId> = self.proposers().collect();
         for id in leads {
             let Some(group) = self.groups.get_mut(&id) else { continue };
+            if !self.disk.admits_proposal(group, now) {
+                continue;
+            }
             let mut news: Vec<LeaderCommand> = self
                 .outboxes
                 .range_mut((id, CONTROL)..=(id, GroupId(u32::MAX)))

@@ -70,7 +70,7 @@ impl Node {
         data: Bytes,
     ) {
         match self.groups.get_mut(&id).filter(|group| group.is_leading()) {
-            Some(_) if self.disk.is_log_full() => {}
+            Some(group) if !self.disk.admits_proposal(group, self.now) => {}
             Some(group) => drop(group.propose_steps([(Step::Fill { fill, number }, data)], self.now)),
             None => self.send_leader_hint(from, id, self.groups.get(&id).and_then(|group| group.leader())),
         }

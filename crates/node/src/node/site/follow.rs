@@ -206,7 +206,9 @@ impl Node {
     /// The entries at the front that can be proposed together now.
     fn fitting<'a>(&'a self, id: GroupId, inflow: &'a Inflow) -> impl Iterator<Item = &'a SharedEntry> {
         let may_propose = |group: &&crate::consensus::group::Group| {
-            !inflow.waiting.is_empty() && !self.disk.is_log_full() && group.may_propose(self.now)
+            !inflow.waiting.is_empty()
+                && self.disk.admits_proposal(group, self.now)
+                && group.may_propose(self.now)
         };
         let here = self.groups.get(&id).filter(may_propose).and_then(|group| group.machine().progress());
         let mut bytes = 0;

@@ -323,7 +323,10 @@ impl Node {
             Turn::Take(start) => self.takeover(id, term, start),
             Turn::Yield => None,
         };
-        let Some(group) = self.groups.get_mut(&id).filter(|_| !self.disk.is_log_full()) else { return };
+        let Some(group) = self.groups.get_mut(&id).filter(|group| self.disk.admits_proposal(group, self.now))
+        else {
+            return;
+        };
         let mut batch = BatchBuilder::new(group.stamp(self.now));
         if let Some(takeover) = takeover {
             batch.leader(LeaderCommand::Takeover(Box::new(takeover)));

@@ -44,7 +44,7 @@ impl World {
         self.event(node, Event::Operate { number, operation });
     }
 
-    /// The disk of control's leader hangs. It must lose all its groups in time, and they must then stay where they are.
+    /// The disk of control's leader hangs. It must lose all its groups in time, and they must then settle.
     fn hang_leader_and_expect_hand_over(&mut self) {
         let hung = self.leader_of_control();
         self.hung.insert(hung, None);
@@ -58,12 +58,39 @@ impl World {
         let until = self.now + DISK_UNFIT_EVERY;
         self.until("time passed", |world| world.now > until);
         assert_eq!(self.terms(), before);
+        // Once the other two trust each other again, a group may move once more, to its preferred leader.
+        let until = self.now + DISK_TRUST_AFTER + DISK_UNFIT_BELIEVED * 2;
+        self.until("time passed", |world| {
+            assert!(!world.leads_any(hung));
+            world.now > until
+        });
+        assert!(self.terms().iter().zip(before).all(|((_, now), (_, before))| *now <= before + 1));
+    }
+
+    /// All disks have little room. That of the group's leader hangs, and its log fills up with what it writes as a follower.
+    fn fill_log_of_idle_leader(&mut self, group: GroupId) -> NodeId {
+        for node in [1, 2, 3].map(NodeId) {
+            self.event(node, Event::DiskLow(true));
+        }
+        let until = self.now + DISK_UNFIT_BELIEVED;
+        self.until("all have said so", |world| world.now > until);
+        let hung = self.leader_of(group);
+        let busy = (1..=cluster_config().partitions).map(GroupId).find(|id| self.leader_of(*id) != hung);
+        self.hung.insert(hung, None);
+        self.publish(1, 1, 1, "busy", busy.unwrap(), true);
+        self.until("a write hangs", |world| world.hung[&hung].is_some());
+        self.event(hung, Event::LogFull(true));
+        hung
     }
 
     pub(super) fn leader_of_control(&self) -> NodeId {
+        self.leader_of(CONTROL)
+    }
+
+    fn leader_of(&self, id: GroupId) -> NodeId {
         let (_, member) = self.members.first_key_value().unwrap();
         let status = member.node.status(false, self.now);
-        status.groups.iter().find(|group| group.group == CONTROL).and_then(|group| group.leader).unwrap()
+        status.groups.iter().find(|group| group.group == id).and_then(|group| group.leader).unwrap()
     }
 }
 
@@ -148,6 +175,43 @@ fn leader_whose_disk_hangs_hands_on_to_disks_with_little_room() {
     world.until("time passed", |world| world.now > until);
     assert!(!world.leads_any(NodeId(1)) && !world.leads_any(NodeId(2)));
     world.hang_leader_and_expect_hand_over();
+}
+
+#[test]
+fn hung_leader_whose_log_is_full_hands_on_to_disks_with_little_room() {
+    let mut world = World::new(3);
+    world.until("ready", World::ready);
+    world.connect(1, 1, "publisher", SessionExpiry::AtClose);
+    let group = GroupId(1);
+    let hung = world.fill_log_of_idle_leader(group);
+    world.publish(1, 1, 2, "idle", group, true);
+    let until = world.now + DISK_HANG * 2;
+    world.until("time passed", |world| world.now > until);
+    assert!(!world.leads_any(hung));
+    assert!(world.applied(1, 1).contains(&2));
+}
+
+#[test]
+fn hung_leader_whose_log_is_full_adds_one_entry_and_stays_if_no_peer_writes_it() {
+    let mut world = World::new(3);
+    world.until("ready", World::ready);
+    world.connect(1, 1, "publisher", SessionExpiry::AtClose);
+    let group = GroupId(1);
+    let hung = world.fill_log_of_idle_leader(group);
+    for node in [1, 2, 3].map(NodeId) {
+        world.hung.entry(node).or_default();
+    }
+    let last = |world: &World| world.members[&hung].node.groups.get(&group).unwrap().last_before_hang();
+    let (before, terms) = (last(&world), world.terms());
+    for number in 2..10 {
+        world.publish(1, 1, number, "idle", group, true);
+        let until = world.now + DISK_HANG;
+        world.until("time passed", |world| world.now > until);
+    }
+    assert_eq!((last(&world), world.terms()), (before + 1, terms));
+    world.heal_all();
+    world.event(hung, Event::LogFull(false));
+    world.until("all publishes are applied", |world| world.applied(1, 1).len() == 9);
 }
 
 #[test]
