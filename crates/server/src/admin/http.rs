@@ -18,10 +18,12 @@ use hyper::body::Incoming;
 use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use parking_lot::RwLock;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, watch};
-use tokio::task::JoinSet;
+use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, timeout};
 
 use crate::admin::error::ApiError;
@@ -31,8 +33,40 @@ use crate::limits::{ACCEPT_PAUSE, ADMIN_CONNECTION_TIMEOUT, ADMIN_CONNECTIONS_MA
 /// The first byte of a TLS handshake.
 const TLS_HANDSHAKE: u8 = 0x16;
 
-/// Serves until the task is dropped.
-pub async fn listen(listener: TcpListener, router: Router, certificate: Option<Arc<AdminCertificate>>) {
+/// The routes in force.
+type Routes = Arc<RwLock<Router>>;
+
+/// Serves until it is dropped. One server spans the start and the run of a node, so that no probe finds a gap between them.
+pub struct AdminServer {
+    routes: Routes,
+    task: JoinHandle<()>,
+}
+
+impl AdminServer {
+    /// Starts to accept connections.
+    pub fn start(
+        listener: TcpListener,
+        router: Router,
+        certificate: Option<Arc<AdminCertificate>>,
+        runtime: &Handle,
+    ) -> AdminServer {
+        let routes = Routes::new(router.into());
+        AdminServer { task: runtime.spawn(listen(listener, routes.clone(), certificate)), routes }
+    }
+
+    /// Replaces the routes from the next request on, also on open connections.
+    pub fn set_routes(&self, router: Router) {
+        *self.routes.write() = router;
+    }
+}
+
+impl Drop for AdminServer {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+async fn listen(listener: TcpListener, routes: Routes, certificate: Option<Arc<AdminCertificate>>) {
     let places = Arc::new(Semaphore::new(ADMIN_CONNECTIONS_MAX));
     let mut connections: JoinSet<()> = JoinSet::new();
     loop {
@@ -49,11 +83,11 @@ pub async fn listen(listener: TcpListener, router: Router, certificate: Option<A
             }
         };
         let Ok(place) = places.clone().try_acquire_owned() else { continue };
-        let (router, certificate) = (router.clone(), certificate.clone());
+        let (routes, certificate) = (routes.clone(), certificate.clone());
         connections.spawn(async move {
             match certificate {
-                None => serve_connection(stream, from, router).await,
-                Some(certificate) => serve_tls(stream, from, router, &certificate).await,
+                None => serve_connection(stream, from, routes).await,
+                Some(certificate) => serve_tls(stream, from, routes, &certificate).await,
             }
             drop(place);
         });
@@ -86,18 +120,19 @@ impl ConnectionDeadline {
     }
 }
 
-async fn serve_tls(stream: TcpStream, from: SocketAddr, router: Router, certificate: &AdminCertificate) {
+async fn serve_tls(stream: TcpStream, from: SocketAddr, routes: Routes, certificate: &AdminCertificate) {
     let mut first = [0];
     if !matches!(timeout(ADMIN_HEAD_TIMEOUT, stream.peek(&mut first)).await, Ok(Ok(1))) {
         return;
     }
     if first != [TLS_HANDSHAKE] {
-        return serve_connection(stream, from, Router::new().fallback(tls_required)).await;
+        let refusal = Router::new().fallback(tls_required);
+        return serve_connection(stream, from, Routes::new(refusal.into())).await;
     }
     // Without this, the answer would wait for the client to acknowledge the session tickets.
     let _only_slower = stream.set_nodelay(true);
     match timeout(ADMIN_HEAD_TIMEOUT, certificate.acceptor().accept(stream)).await {
-        Ok(Ok(stream)) => serve_connection(stream, from, router).await,
+        Ok(Ok(stream)) => serve_connection(stream, from, routes).await,
         Ok(Err(error)) => tracing::debug!(%error, %from, "an admin TLS handshake failed"),
         Err(_) => tracing::debug!(%from, "an admin TLS handshake took too long"),
     }
@@ -110,14 +145,14 @@ async fn tls_required() -> impl IntoResponse {
     ([(CONNECTION, "close")], ApiError::bad_request("tls_required", message, hint))
 }
 
-async fn serve_connection(stream: impl AsyncRead + AsyncWrite + Unpin, from: SocketAddr, router: Router) {
+async fn serve_connection(stream: impl AsyncRead + AsyncWrite + Unpin, from: SocketAddr, routes: Routes) {
     let deadline = ConnectionDeadline::new();
-    let routes = TowerToHyperService::new(router);
     let given = deadline.clone();
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(given.clone());
         request.extensions_mut().insert(ConnectInfo(from));
-        routes.call(request)
+        let router = routes.read().clone();
+        TowerToHyperService::new(router).call(request)
     });
     let connection = hyper::server::conn::http1::Builder::new()
         .timer(TokioTimer::new())

@@ -14,52 +14,13 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Json, Response};
 use axum::routing::get;
 use quorate_api::{Clause, Readiness};
-use tokio::net::TcpListener;
-use tokio::runtime::Handle;
-use tokio::task::JoinHandle;
 
 use crate::admin::error::ApiError;
 use crate::admin::guard::{self, Guard};
-use crate::admin::http;
 use crate::status::startup::StartupStatus;
 
-/// Answers until it is dropped.
-pub struct Answering(JoinHandle<()>);
-
-impl Answering {
-    /// Ends it. When this returns, whoever asks reaches the node.
-    pub async fn end(mut self) {
-        self.0.abort();
-        // It was told to end: that it did is no news.
-        let _aborted = (&mut self.0).await;
-    }
-}
-
-impl Drop for Answering {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
-}
-
-/// Answers on the listener that the node takes over when it has started. Gives it back with what answers meanwhile.
-///
-/// # Errors
-/// When the system does not let the socket be shared.
-pub fn answer(
-    listener: TcpListener,
-    waiting: &Arc<StartupStatus>,
-    guard: &Arc<Guard>,
-    runtime: &Handle,
-) -> std::io::Result<(TcpListener, Answering)> {
-    let _entered = runtime.enter();
-    let own = listener.into_std()?;
-    let shared = TcpListener::from_std(own.try_clone()?)?;
-    let routes = router(waiting.clone(), guard.clone());
-    let answering = Answering(runtime.spawn(http::listen(shared, routes, guard.certificate())));
-    Ok((TcpListener::from_std(own)?, answering))
-}
-
-fn router(waiting: Arc<StartupStatus>, guard: Arc<Guard>) -> Router {
+/// The routes of a node that has not started yet.
+pub fn router(waiting: Arc<StartupStatus>, guard: Arc<Guard>) -> Router {
     Router::new()
         .route("/livez", get(async || "ok\n"))
         .route("/readyz", get(readyz))

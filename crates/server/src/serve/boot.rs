@@ -14,6 +14,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::admin::guard::Guard;
+use crate::admin::http::AdminServer;
 use crate::admin::starting;
 use crate::clients::listener::ListenerError;
 use crate::disk::data_dir::{DataFolder, Recovered};
@@ -43,6 +44,7 @@ pub struct Booted {
     pub founding: Founding,
     pub record: NodeRecord,
     pub addresses: Addresses,
+    pub admin: AdminServer,
     pub guard: Arc<Guard>,
     pub reserve: Arc<DiskReserve>,
     /// Memory that the process may use, if known.
@@ -83,16 +85,15 @@ pub fn boot(
     let mut folder = DataFolder::open(&config.node.data_dir, &config.node.name)?;
     let reserve = Arc::new(DiskReserve::open(folder.disk.clone(), config.storage.disk_reserve_bytes));
     runtime.block_on(reserve.wait_to_start(stop.clone())).map_err(|Stopping| StartError::Stopped)?;
-    let mut sockets = runtime.block_on(bind(config))?;
-    let addresses = sockets.addresses(config)?;
+    let (mut sockets, admin) = runtime.block_on(bind(config))?;
+    let addresses = sockets.addresses(&admin, config)?;
     let settings = match &folder.founding {
         Some(founding) => founding.settings().clone(),
         None => folder.first_settings(config)?,
     };
     let waiting: Arc<StartupStatus> = Arc::default();
-    let failed = |source| ListenerError::Bind { bind: config.admin.bind.into(), source };
-    let (admin, answering) = starting::answer(sockets.admin, &waiting, &guard, runtime).map_err(failed)?;
-    sockets.admin = admin;
+    let routes = starting::router(waiting.clone(), guard.clone());
+    let admin = AdminServer::start(admin, routes, guard.certificate(), runtime);
 
     let budget_bytes = memory_limit(config);
     let budget = MemoryBudget::of(budget_bytes);
@@ -143,11 +144,11 @@ pub fn boot(
         groups = recovered.groups.len(),
         "node starts"
     );
-    runtime.block_on(answering.end());
     let booted = Booted {
         founding,
         record,
         addresses,
+        admin,
         guard,
         reserve,
         budget_bytes,

@@ -19,8 +19,9 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle as Task, JoinSet};
 use tokio::time::timeout;
 
+use crate::admin::http::AdminServer;
 use crate::admin::reload::{Outcome, Reloader};
-use crate::admin::{http, routes};
+use crate::admin::routes;
 use crate::clients::recheck;
 use crate::disk::backup;
 use crate::disk::backup::views::PartReader;
@@ -75,7 +76,7 @@ pub struct Daemon {
     health: Arc<Health>,
     addresses: Addresses,
     listeners: Vec<Task<()>>,
-    admin: Task<()>,
+    admin: AdminServer,
     /// What looks at the node, or does something for it, once in a while.
     watches: Vec<Task<()>>,
     /// Watches the peer and admin certificates.
@@ -159,8 +160,7 @@ impl Daemon {
             watches.push(runtime.spawn(SiteLink { admin: state.clone(), settings, end, own }.run(listener)));
         }
         booted.guard.attach(state.access.clone());
-        let routes = routes::router(state, booted.guard.clone());
-        let admin = runtime.spawn(http::listen(sockets.admin, routes, booted.guard.certificate()));
+        booted.admin.set_routes(routes::router(state, booted.guard.clone()));
         watches.extend(file_watches);
         watches.extend(start_watches(config, &booted, &watched, source.log.clone(), runtime));
 
@@ -184,7 +184,7 @@ impl Daemon {
             health: watched.health.clone(),
             addresses: booted.addresses,
             listeners,
-            admin,
+            admin: booted.admin,
             watches,
             renewal: booted.renewal,
             reserve: booted.reserve,
@@ -251,7 +251,7 @@ impl Daemon {
         self.threads.stop();
         self.watches.iter().for_each(Task::abort);
         drop(self.renewal);
-        self.admin.abort();
+        drop(self.admin);
         if let Some((no_more, exporter)) = self.exporter {
             no_more.send_replace(true);
             let abort = exporter.abort_handle();

@@ -14,10 +14,9 @@ use crate::clients::listener::{Listener, ListenerError};
 use crate::disk::founding::text;
 use crate::serve::error::StartError;
 
-/// The sockets of a node, bound before anything else is done.
+/// The sockets for clients, peers and the other site.
 pub(super) struct Sockets {
     pub clients: Vec<Listener>,
-    pub admin: TcpListener,
     pub peer: Option<TcpListener>,
     pub site: Option<TcpListener>,
 }
@@ -50,16 +49,17 @@ impl Addresses {
 }
 
 impl Sockets {
-    pub(super) fn addresses(&self, config: &Config) -> Result<Addresses, StartError> {
+    pub(super) fn addresses(&self, admin: &TcpListener, config: &Config) -> Result<Addresses, StartError> {
         let failed = |source| ListenerError::Bind { bind: config.admin.bind.into(), source };
         let states = self.clients.iter().map(Listener::state);
         let clients = states.map(|state| (state.kind, state.address.clone())).collect();
-        let admin = self.admin.local_addr().map_err(failed)?;
+        let admin = admin.local_addr().map_err(failed)?;
         Ok(Addresses { clients, admin, admin_url: config.admin.url(admin) })
     }
 }
 
-pub(super) async fn bind(config: &Config) -> Result<Sockets, StartError> {
+/// Returns the admin socket separately, because it serves before the others do.
+pub(super) async fn bind(config: &Config) -> Result<(Sockets, TcpListener), StartError> {
     let failed = |address: SocketAddr| move |source| ListenerError::Bind { bind: address.into(), source };
     let mut clients = Vec::new();
     let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX));
@@ -75,7 +75,7 @@ pub(super) async fn bind(config: &Config) -> Result<Sockets, StartError> {
         Some(site) => Some(TcpListener::bind(site.bind).await.map_err(failed(site.bind))?),
         None => None,
     };
-    Ok(Sockets { clients, admin, peer, site })
+    Ok((Sockets { clients, peer, site }, admin))
 }
 
 /// Where clients reach this node.

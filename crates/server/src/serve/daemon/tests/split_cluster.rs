@@ -1,5 +1,7 @@
 //! Nodes that are to be one cluster and are not, and nodes that have not started yet: each says so, and what helps.
 
+use std::io::{Read, Write};
+
 use super::*;
 use crate::process::exit::ExitCode;
 
@@ -78,6 +80,38 @@ fn node_that_waits_for_the_other_first_ones_says_so() {
         assert!(status == 503 && body.contains("first start waits for the other listed nodes"), "{body}");
         stop.send_replace(true);
         assert!(matches!(starting.join().unwrap(), Err(StartError::Stopped)));
+    });
+}
+
+#[test]
+fn admin_connection_from_before_the_start_reaches_the_running_node() {
+    let folder = TestFolder::new();
+    let mut configs = three(&folder);
+    let admin = loopback(free_ports(1)[0]);
+    configs[0].admin.bind = admin;
+    std::thread::scope(|scope| {
+        let first = scope.spawn(|| Running::start(&configs[0]));
+        let mut stream = wait_for(|| std::net::TcpStream::connect(admin));
+        // The answer to HEAD has no body, so it ends with the empty line.
+        let mut status_of = |path: &str| {
+            write!(stream, "HEAD {path} HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
+            let (mut head, mut byte) = (String::new(), [0]);
+            while !head.ends_with("\r\n\r\n") {
+                stream.read_exact(&mut byte).unwrap();
+                head.push(char::from(byte[0]));
+            }
+            head.split(' ').nth(1).unwrap().to_owned()
+        };
+        let before = status_of("/metrics");
+        let others = [&configs[1], &configs[2]].map(|config| scope.spawn(|| Running::start(config)));
+        assert_eq!(before, "503");
+        wait_until("the routes of the running node", || {
+            assert_eq!(status_of("/livez"), "200");
+            status_of("/metrics") == "200"
+        });
+        let nodes: Vec<Running> =
+            others.into_iter().chain([first]).map(|node| node.join().unwrap()).collect();
+        nodes.into_iter().for_each(Running::stop);
     });
 }
 
