@@ -81,7 +81,7 @@ pub const FILTER_BYTES_PER_COMMAND_MAX: usize = 128 * 1024;
 /// next one gathers.
 pub const UNPERSISTED_ENTRIES_MAX: usize = 2;
 
-/// A client's acknowledgements wait for company, up to a tick, while its window is at least so many times what is in flight.
+/// A client's acknowledgements wait for company, up to a tick, while its window, in messages and in bytes, is at least so many times what is in flight.
 pub const WINDOW_PER_GATHERED: usize = 4;
 
 /// Acknowledgements in a row after which messages are prefetched for a client with a small window.

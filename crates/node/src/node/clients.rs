@@ -260,6 +260,7 @@ impl Node {
             filters: Default::default(),
             receive_max,
             inflight: 0,
+            largest_bytes: 0,
             acknowledged_at: Duration::ZERO,
             acknowledged_in_a_row: 0,
             reports_at_once: is_flow || positions,

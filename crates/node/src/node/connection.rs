@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_codec::{PacketId, ReasonCode, TopicFilter};
 use quorate_state::command::{RouteTarget, SessionExpiry, SubscribeFilter};
-use quorate_state::limits::PREFETCH_MAX;
+use quorate_state::limits::{INFLIGHT_BYTES_MAX, PREFETCH_MAX};
 use quorate_state::{
     ConnId, DeliverySeq, Epoch, GroupId, NodeId, Owner, SessionId, ShareVersion, StreamSeq, SubscriptionList,
 };
@@ -79,6 +79,8 @@ pub(super) struct Connection {
     pub(super) receive_max: u16,
     /// Deliveries whose acknowledgements its partition is not known to have applied.
     pub(super) inflight: usize,
+    /// Bytes of the largest delivery since there was none in flight.
+    pub(super) largest_bytes: usize,
     /// When the client last acknowledged, and how often it has done so without a pause.
     pub(super) acknowledged_at: Duration,
     pub(super) acknowledged_in_a_row: u8,
@@ -93,9 +95,18 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    /// Whether its window is so far from full that no message waits for an acknowledgement.
+    /// A message of its partition goes to the client.
+    pub(super) fn note_delivery(&mut self, bytes: usize) {
+        self.largest_bytes = if self.inflight == 0 { bytes } else { self.largest_bytes.max(bytes) };
+        self.inflight += 1;
+    }
+
+    /// Whether its window is so far from full, in messages and in bytes, that no message waits for an acknowledgement.
     pub(super) fn may_gather_acknowledgements(&self) -> bool {
-        !self.reports_at_once && self.inflight <= usize::from(self.receive_max) / WINDOW_PER_GATHERED
+        let needed = self.inflight * WINDOW_PER_GATHERED;
+        !self.reports_at_once
+            && needed <= usize::from(self.receive_max)
+            && needed.saturating_mul(self.largest_bytes) as u64 <= INFLIGHT_BYTES_MAX
     }
 
     /// The client has acknowledged something.

@@ -143,7 +143,7 @@ impl Node {
                 continue;
             }
             connection.next_delivery = DeliverySeq(delivery.seq.0 + 1);
-            connection.inflight += 1;
+            connection.note_delivery(delivery.message.as_ref().map_or(0, Message::encoded_len));
             if connection.open {
                 self.client(conn, ClientEvent::Deliver(delivery));
             } else {

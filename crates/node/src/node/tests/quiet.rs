@@ -77,6 +77,29 @@ fn acknowledgement_that_opens_the_window_waits_for_nothing() {
 }
 
 #[test]
+fn acknowledgement_of_a_large_message_waits_for_nothing() {
+    let mut world = with_subscriber("a/#");
+    let message = Message {
+        topic: TopicName::new(text("a/b")).unwrap(),
+        qos: QoS::AtLeastOnce,
+        retain: false,
+        expiry_s: None,
+        publisher: 0,
+        properties: Bytes::new(),
+        payload: vec![0; usize::try_from(quorate_state::limits::INFLIGHT_BYTES_MAX / 2).unwrap()].into(),
+    };
+    let mut command = BytesMut::new();
+    Command::Publish { message, store_retained: false, fan_out: true }.encode(&mut command);
+    world.request(1, 2, ClientRequest::Publish { number: 1, targets: vec![(home("sub"), command.freeze())] });
+    world.drain();
+    acknowledge(&mut world);
+    assert_eq!(inflight(&world), [0; 3]);
+    publish(&mut world, 2);
+    acknowledge(&mut world);
+    assert_eq!(inflight(&world), [1; 3], "that of a small message waits again");
+}
+
+#[test]
 fn quick_client_with_a_full_window_has_messages_prefetched() {
     let mut world = with_subscriber("a/#");
     (1..=100).for_each(|number| publish(&mut world, number));
