@@ -60,9 +60,9 @@ pub const BODY_FILES_MERGED_MIN: usize = 16;
 /// log goes on when the disk is full.
 pub const SPARE_SEGMENTS_DEFAULT: usize = 2;
 
-/// Mean bytes per sync from which the next segment is not zero-filled. The zeros save each sync a commit of the file system's journal,
-/// which is cheaper than writing this much twice.
-pub const BULK_SYNC_BYTES: u64 = 256 << 10;
+/// If appends of this size make up most of a segment, the next one is not zero-filled. The zeros save each sync a commit of the file
+/// system's journal, which is cheaper than writing this much twice.
+pub const BULK_APPEND_BYTES: u64 = 256 << 10;
 
 /// Longest node name and cluster name in the identity file.
 pub const NAME_BYTES_MAX: usize = 255;

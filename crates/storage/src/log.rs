@@ -19,7 +19,7 @@ use crate::disk::{Disk, DiskFile, PAGE_BYTES, is_no_space, leaves};
 use crate::field::{length_u32, memory};
 use crate::index::{Position, SegmentState};
 use crate::limits::{
-    APPEND_BYTES_MAX, BODY_FILE_BYTES_DEFAULT, BULK_SYNC_BYTES, CACHE_BYTES_DEFAULT,
+    APPEND_BYTES_MAX, BODY_FILE_BYTES_DEFAULT, BULK_APPEND_BYTES, CACHE_BYTES_DEFAULT,
     RECORD_PAYLOAD_BYTES_MAX, SEGMENT_BYTES_DEFAULT, SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN,
     SHORT_SEGMENT_BYTES, SPARE_SEGMENTS_DEFAULT, WRITE_BUFFER_BYTES_KEPT,
 };
@@ -243,9 +243,9 @@ pub struct Log {
     pub(crate) spares: Vec<Spare>,
     pub(crate) spare_number_next: u32,
     spare_pending: bool,
-    /// The figures when the head began.
-    status_at_head: LogStatus,
-    /// The segment before the head was written in large pieces. See: docs/decisions/0069-no-zeros-under-bulk-load.md.
+    /// Bytes of the head that were written in appends of at least `BULK_APPEND_BYTES`.
+    bulk_bytes: u64,
+    /// The segment before the head was mostly written in large pieces. See: docs/decisions/0069-no-zeros-under-bulk-load.md.
     is_bulk: bool,
     poisoned: bool,
     /// What is written now is little and lets more go, or the log cannot be opened without it: a segment that begins for it is short, and
@@ -286,7 +286,7 @@ impl Log {
             spares,
             spare_number_next,
             spare_pending,
-            status_at_head: status,
+            bulk_bytes: 0,
             is_bulk: false,
             poisoned,
             makes_room: false,
@@ -471,6 +471,9 @@ impl Log {
         let number = self.head.number;
         self.or_poison("write", &segment_name(number), result)?;
         self.head.offset += bytes;
+        if bytes >= BULK_APPEND_BYTES {
+            self.bulk_bytes += bytes;
+        }
         self.status.records += drafts.len() as u64;
         self.status.record_bytes += bytes;
         self.publish(drafts, &positions);
@@ -507,9 +510,7 @@ impl Log {
         let needed = SEGMENT_HEADER_BYTES as u64 + bytes;
         let spare = self.take_spare(needed)?;
         self.sync()?;
-        let before = std::mem::replace(&mut self.status_at_head, self.status);
-        let syncs = (self.status.syncs - before.syncs).max(1);
-        self.is_bulk = (self.status.record_bytes - before.record_bytes) / syncs >= BULK_SYNC_BYTES;
+        self.is_bulk = std::mem::take(&mut self.bulk_bytes) > self.head.offset / 2;
         let number = self.head.number + 1;
         let header = SegmentHeader {
             number,

@@ -413,18 +413,22 @@ fn spare_task_prepares_the_next_segment() {
 }
 
 #[test]
-fn spares_are_zero_filled_except_after_a_segment_of_large_syncs() {
+fn spares_are_zero_filled_except_after_a_segment_of_mostly_large_appends() {
     let disk = MemoryDisk::new();
-    let options = LogOptions { segment_bytes: 4 * BULK_SYNC_BYTES, ..options() };
+    let options = LogOptions { segment_bytes: 4 * BULK_APPEND_BYTES, ..options() };
     let (mut log, _) = Log::open(Arc::new(disk.clone()), options.clone()).unwrap();
     let mut index = 0;
-    for (bytes, is_bulk) in [(8 << 10, false), (3 * BULK_SYNC_BYTES as usize, true), (8 << 10, false)] {
+    for (bytes, is_bulk) in [(8 << 10, false), (3 * BULK_APPEND_BYTES as usize, true), (8 << 10, false)] {
         let head = log.head.number;
         while log.head.number == head {
-            index += 1;
-            let (data, context) = (vec![1; bytes].into(), Bytes::new());
-            log.append(&[Record::Entry { group: 1, index, term: 1, entry_type: 0, data, context }]).unwrap();
-            log.sync().unwrap();
+            // Acknowledgements make small syncs between the large ones.
+            for bytes in [16, 16, 16, bytes] {
+                index += 1;
+                let (data, context) = (vec![1; bytes].into(), Bytes::new());
+                log.append(&[Record::Entry { group: 1, index, term: 1, entry_type: 0, data, context }])
+                    .unwrap();
+                log.sync().unwrap();
+            }
         }
         let task = log.spare_task().unwrap();
         assert_eq!(task.is_bulk, is_bulk, "after entry {index}");
