@@ -114,15 +114,16 @@ impl TopicFilter {
         Ok(Self(text))
     }
 
-    /// Whether a string keeps the rules of texts and of filters.
-    pub fn is_valid(text: &str) -> bool {
-        // Most filters have none of these, and one pass without branches shows it.
-        let is_special = |byte: u8| (byte == 0) | (byte == b'+') | (byte == b'#') | (byte == b'$');
-        let is_plain = !text.bytes().fold(false, |found, byte| found | is_special(byte));
-        (is_plain && (1..LEVELS_MAX).contains(&text.len()))
-            || (text.len() <= TEXT_BYTES_MAX
-                && !text.contains('\0')
-                && check_subscription(text, LEVELS_MAX).is_ok())
+    /// Whether bytes keep the rules of texts and of filters.
+    pub fn is_valid(bytes: &[u8]) -> bool {
+        // Most filters are short, and ASCII without U+0000, `#`, `$` and `+`, which all come before the comma.
+        let is_plain = |byte: &u8| (b','..=0x7f).contains(byte);
+        if (1..LEVELS_MAX).contains(&bytes.len()) && bytes.iter().all(is_plain) {
+            return true;
+        }
+        bytes.len() <= TEXT_BYTES_MAX
+            && !bytes.contains(&0)
+            && str::from_utf8(bytes).is_ok_and(|text| check_subscription(text, LEVELS_MAX).is_ok())
     }
 
     /// As [`Text::copied`].

@@ -49,6 +49,7 @@ mod record;
 mod reply;
 mod retained;
 mod session;
+mod session_subscriptions;
 mod share;
 mod stream;
 mod subscription;

@@ -154,3 +154,6 @@ const _: () = assert!(LIVE_CHUNK_ENTRIES <= 65_536, "an entry's place in its chu
 
 /// Messages that a connection may hold beyond its client's Receive Maximum. After a reconnect they carry DUP, and D5 allows 64 such.
 pub const PREFETCH_MAX: u16 = 32;
+
+/// Filters from which a session keeps the list that its last CONNECT got. The list takes each filter's bytes and 12 more.
+pub const KEPT_LIST_FILTERS_MIN: usize = 128;

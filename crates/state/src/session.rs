@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use quorate_codec::{QoS, SubscriptionOptions, Text, TopicFilter};
+use quorate_codec::Text;
 
 use crate::command::{Identity, SessionExpiry, SubscribeFilter};
 use crate::deferred::Deferred;
@@ -27,7 +27,7 @@ use crate::inflight::Inflight;
 use crate::joined_shares::JoinedShares;
 use crate::queue::{Queue, Queued};
 use crate::reply::{expiry, owner, put_expiry, put_owner};
-use crate::subscription_list::SubscriptionList;
+use crate::session_subscriptions::Subscriptions;
 use crate::will::{HeldWill, message_ref, put_message_ref};
 use crate::wire::{DecodeError, Reader, put_text};
 
@@ -41,21 +41,6 @@ pub(crate) mod dirty {
     pub(crate) const FLOW: u8 = 32;
     pub(crate) const DROPS: u8 = 64;
     pub(crate) const SHARED: u8 = 128;
-}
-
-/// A subscription in a session.
-#[derive(Clone, Copy, PartialEq, Debug)]
-pub(crate) struct Subscription {
-    pub(crate) options: SubscriptionOptions,
-    pub(crate) identifier: Option<u32>,
-}
-
-impl Subscription {
-    /// Whether its partition gets the messages for it: those of QoS 0 the connection's node gets, and those of shared
-    /// subscriptions the partition of the share group.
-    pub(crate) fn is_fed_here(&self, filter: &TopicFilter) -> bool {
-        self.options.qos != QoS::AtMostOnce && !filter.is_shared()
-    }
 }
 
 /// Whether a connection holds the session.
@@ -83,7 +68,7 @@ pub(crate) struct Session {
     pub(crate) positions: bool,
     /// Set if it is a flow's.
     pub(crate) flow: Option<Box<Flow>>,
-    pub(crate) subscriptions: BTreeMap<TopicFilter, Subscription>,
+    pub(crate) subscriptions: Subscriptions,
     pub(crate) identifiers: IdentifierSets,
     pub(crate) inflight: Inflight,
     pub(crate) inbound: Inbound,
@@ -164,12 +149,6 @@ impl Session {
             identifier: subscription.identifier,
         })
         .collect()
-    }
-
-    pub(crate) fn subscription_list(&self) -> SubscriptionList {
-        SubscriptionList::new(
-            self.subscriptions.iter().map(|(filter, one)| (filter, one.options, one.identifier)),
-        )
     }
 
     pub(crate) fn encode(&self, out: &mut BytesMut) {
@@ -259,7 +238,7 @@ impl Session {
             durable: false,
             positions: false,
             flow: None,
-            subscriptions: BTreeMap::new(),
+            subscriptions: Subscriptions::default(),
             identifiers: IdentifierSets::default(),
             inflight: Inflight::default(),
             inbound: Inbound::default(),

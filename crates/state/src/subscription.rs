@@ -11,7 +11,7 @@ use quorate_codec::QoS;
 
 use crate::ids::{SessionId, StreamSeq};
 use crate::limits::SUBSCRIBERS_FEW_MAX;
-use crate::session::Subscription;
+use crate::session_subscriptions::Subscription;
 
 /// What matching needs of a subscription.
 #[derive(Clone, Copy, PartialEq, Debug)]

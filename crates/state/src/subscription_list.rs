@@ -59,7 +59,8 @@ impl SubscriptionList {
         let mut starts = Vec::with_capacity(count.min(reader.remaining() / ITEM_OVERHEAD_BYTES));
         for _ in 0..count {
             let at = reader.at();
-            if !TopicFilter::is_valid(reader.str()?) {
+            let length = reader.u16()?;
+            if !TopicFilter::is_valid(reader.bytes(length.into())?) {
                 return Err(DecodeError::Topic { at });
             }
             reader.options()?;
@@ -228,7 +229,7 @@ mod tests {
         // `a!` sorts between `a` and `a/`.
         let filters = paths(&["", "a", "a!", "ab", "$a", "+", "#"]);
         for (every, first) in [(1, 0), (2, 0), (3, 40), (7, 3), (1, 1000)] {
-            let valid = filters.iter().filter(|text| TopicFilter::is_valid(text));
+            let valid = filters.iter().filter(|text| TopicFilter::is_valid(text.as_bytes()));
             let all: Vec<SubscribeFilter> = valid.step_by(every).map(|text| wanted(text)).collect();
             let list = SubscriptionList::from(all.clone());
             for name in paths(&["", "a", "a!", "$a", "c"]).iter().filter(|name| !name.is_empty()) {
@@ -246,9 +247,15 @@ mod tests {
     }
 
     #[test]
+    fn list_with_a_filter_that_is_not_utf8_is_refused() {
+        let encoded = Bytes::from_static(&[1, 0, 0, 0, 2, 0, b'a', 0xc3, 1, 0]);
+        assert_eq!(SubscriptionList::read(&mut Reader::new(&encoded)), Err(DecodeError::Topic { at: 4 }));
+    }
+
+    #[test]
     fn list_is_read_only_if_each_filter_can_be() {
         let deep = (1..300).map(|slashes| "/".repeat(slashes));
-        for text in paths(&["", "a", "\0", "+", "#", "a+", "$share"]).into_iter().chain(deep) {
+        for text in paths(&["", "a", "\0", "+", "#", "a+", "$share", "ä ,"]).into_iter().chain(deep) {
             let mut encoded = BytesMut::new();
             put_count(&mut encoded, 1);
             put_text(&mut encoded, &text);

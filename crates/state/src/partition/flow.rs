@@ -175,7 +175,7 @@ impl Partition {
         let Some((session, marks)) = self.sessions.get_mut(id) else { return };
         let Some(flow) = session.flow.as_mut().filter(|flow| flow.awaits_retained) else { return };
         self.ended.extend(flow.stop_awaiting().iter().map(|topic| covered_key(id, topic)));
-        for (filter, subscription) in &mut session.subscriptions {
+        for (filter, subscription) in session.subscriptions.iter_mut() {
             subscription.options.retain_handling = RetainHandling::Never;
             self.dirty_subscriptions.insert((id, filter.clone()));
         }

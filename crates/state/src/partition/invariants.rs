@@ -73,7 +73,7 @@ impl Partition {
                 session.durable || session.subscriptions.keys().all(TopicFilter::is_shared),
                 "transient sessions subscribe elsewhere"
             );
-            for (filter, subscription) in &session.subscriptions {
+            for (filter, subscription) in session.subscriptions.iter() {
                 if subscription.is_fed_here(filter) {
                     *subscribers.entry(filter.as_str()).or_default() += 1;
                 }

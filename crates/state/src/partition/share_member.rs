@@ -26,9 +26,10 @@ pub(super) const LAST_VERSION: ShareVersion = ShareVersion(u64::MAX);
 impl Session {
     /// Filters of the shared subscriptions that take part in a group: those of QoS 1 and 2.
     pub(super) fn share_filters(&self) -> impl Iterator<Item = &TopicFilter> {
-        // All that begin with `$share/`, which are next to each other.
-        let shared = self.subscriptions.iter().filter(|(filter, _)| filter.is_shared());
-        shared.filter(|(_, found)| found.options.qos != QoS::AtMostOnce).map(|(filter, _)| filter)
+        self.subscriptions
+            .shared()
+            .filter(|(_, found)| found.options.qos != QoS::AtMostOnce)
+            .map(|(filter, _)| filter)
     }
 
     pub(super) fn takes_part(&self, filter: &TopicFilter) -> bool {

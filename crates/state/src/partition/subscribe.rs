@@ -12,7 +12,7 @@ use crate::effect::{Effect, Reply, SubscribeResult};
 use crate::group_state::Place;
 use crate::ids::{CONTROL, Epoch, SessionId, ShareVersion, StreamSeq};
 use crate::partition::{NO_ROUTE, Partition};
-use crate::session::Subscription;
+use crate::session_subscriptions::Subscription;
 use crate::subscription::Subscribers;
 
 impl Partition {

@@ -163,14 +163,14 @@ impl Partition {
     }
 
     fn answer(&mut self, place: Place, id: SessionId, connected: Connected, effects: &mut Vec<Effect>) {
-        let Some(session) = self.sessions.get(id) else { return };
+        let Some((session, _)) = self.sessions.get_mut(id) else { return };
         let Connected { session_present, previous, version, owes_wills } = connected;
         let reply = Reply::Connected {
             session: id,
             epoch: session.epoch,
             session_present,
             previous,
-            subscriptions: session.subscription_list(),
+            subscriptions: session.subscriptions.list(),
             next_delivery: session.inflight.next_seq(),
             expiry: session.expiry,
             version,
