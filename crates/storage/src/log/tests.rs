@@ -418,7 +418,7 @@ fn spares_are_zero_filled_except_after_a_segment_of_mostly_large_appends() {
     let options = LogOptions { segment_bytes: 4 * BULK_APPEND_BYTES, ..options() };
     let (mut log, _) = Log::open(Arc::new(disk.clone()), options.clone()).unwrap();
     let mut index = 0;
-    for (bytes, is_bulk) in [(8 << 10, false), (3 * BULK_APPEND_BYTES as usize, true), (8 << 10, false)] {
+    for (bytes, is_bulk) in [(8 << 10, false), (BULK_APPEND_BYTES as usize, true), (8 << 10, false)] {
         let head = log.head.number;
         while log.head.number == head {
             // Acknowledgements make small syncs between the large ones.
