@@ -70,6 +70,13 @@ pub fn encode(packet: &Packet, version: ProtocolVersion, out: &mut BytesMut) -> 
     {
         return encode_publish(&publish.parts(), version, out);
     }
+    if let Packet::PubAck(ack) | Packet::PubRec(ack) | Packet::PubRel(ack) | Packet::PubComp(ack) = packet
+        && ack.is_plain()
+    {
+        let [high, low] = ack.packet_id.get().to_be_bytes();
+        out.put(&[first_byte(packet)?, 2, high, low]);
+        return Ok(());
+    }
     let remaining = body_bytes(packet, version)?;
     out.reserve(header_bytes(remaining) + remaining as usize);
     out.u8(first_byte(packet)?);

@@ -205,8 +205,12 @@ fn check_levels(topic: &[u8], max: usize) -> Result<(), TopicError> {
     if topic.is_empty() {
         return Err(TopicError::Empty);
     }
-    let levels = 1 + topic.iter().filter(|byte| **byte == b'/').count();
     let max = max.min(LEVELS_MAX);
+    // Most topics have too few bytes for that many separators.
+    if topic.len() < max {
+        return Ok(());
+    }
+    let levels = 1 + topic.iter().filter(|byte| **byte == b'/').count();
     if levels > max { Err(TopicError::Levels { levels, max }) } else { Ok(()) }
 }
 

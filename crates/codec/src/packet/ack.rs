@@ -31,6 +31,11 @@ impl Ack {
         Ok(ack)
     }
 
+    /// Whether its body is the packet identifier alone, in every version.
+    pub(crate) fn is_plain(&self) -> bool {
+        self.reason == ReasonCode::SUCCESS && self.reason_string.is_none() && self.user_properties.is_empty()
+    }
+
     pub(crate) fn write<S: Sink>(
         &self,
         packet: PacketType,
@@ -38,15 +43,12 @@ impl Ack {
         sink: &mut S,
     ) -> Result<(), EncodeError> {
         sink.u16(self.packet_id.get());
-        if version != ProtocolVersion::V5 {
+        if version != ProtocolVersion::V5 || self.is_plain() {
             return Ok(());
         }
         let reason = reason_for(packet, self.reason)?;
         let problem =
             Problem { reason_string: self.reason_string.as_ref(), user_properties: &self.user_properties };
-        if reason == 0 && problem.is_empty() {
-            return Ok(());
-        }
         sink.u8(reason);
         if problem.is_empty() { Ok(()) } else { problem.write_with_len(sink) }
     }
