@@ -5,6 +5,8 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
+use crate::limits::UNCOPIED_ENTRY_BYTES_MIN;
+
 /// The bytes are not what they should be; the place says where.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("malformed peer message: {0}")]
@@ -44,6 +46,40 @@ impl Reader {
     pub(crate) fn finish(self, what: &'static str) -> Result<(), Malformed> {
         if self.0.has_remaining() { Err(Malformed(what)) } else { Ok(()) }
     }
+}
+
+/// What a peer message is encoded into.
+pub trait FrameSink {
+    /// The buffer that the next bytes are appended to.
+    fn buffer(&mut self) -> &mut BytesMut;
+
+    /// Appends a large byte string, which the sink may keep instead of copying it.
+    fn share(&mut self, bytes: &Bytes);
+}
+
+impl FrameSink for BytesMut {
+    fn buffer(&mut self) -> &mut BytesMut {
+        self
+    }
+
+    fn share(&mut self, bytes: &Bytes) {
+        self.put_slice(bytes);
+    }
+}
+
+/// Writes a length-prefixed byte string, and shares it if it is large. This suits entries and commands, which take most of
+/// their allocation: a queue that keeps the string counts only its length.
+pub(crate) fn put_shared(sink: &mut impl FrameSink, bytes: &Bytes) {
+    if bytes.len() < UNCOPIED_ENTRY_BYTES_MIN {
+        return put_bytes(sink.buffer(), bytes);
+    }
+    put_count(sink.buffer(), bytes.len());
+    sink.share(bytes);
+}
+
+/// How many bytes of this string [`put_shared`] copies.
+pub(crate) fn copied_len(bytes: &Bytes) -> usize {
+    if bytes.len() < UNCOPIED_ENTRY_BYTES_MIN { bytes.len() } else { 0 }
 }
 
 /// Makes room for byte strings of these lengths, and for the few fields around each. A buffer that grows later is copied.

@@ -28,7 +28,7 @@ pub mod system_topics;
 pub mod witness;
 
 pub use action::Action;
-pub use bytes_io::Malformed;
+pub use bytes_io::{FrameSink, Malformed};
 pub use client::{Client, ClientConfig, Context};
 pub use consensus::log::{LogSource, Position, StoredEntry};
 pub use durable::Durable;

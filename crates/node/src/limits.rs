@@ -70,7 +70,8 @@ pub const DISK_UNFIT_BELIEVED: Duration = Duration::from_secs(3);
 /// Bytes of commands in one entry. Bounds what one message between peers carries and what one apply does.
 pub const ENTRY_BYTES_MAX: usize = 1024 * 1024;
 
-/// Bytes from which an entry that fills a frame stays in that frame's buffer. The shell gives such a frame a buffer of its own.
+/// Bytes from which an entry or a command is sent without a copy, and an entry that fills a frame stays in that frame's buffer. The shell
+/// gives such a frame a buffer of its own.
 pub const UNCOPIED_ENTRY_BYTES_MIN: usize = 64 * 1024;
 
 /// Bytes of the filters in one SUBSCRIBE or UNSUBSCRIBE command, or one filter that is longer. A packet with more becomes several

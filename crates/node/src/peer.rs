@@ -15,7 +15,7 @@ use quorate_state::{
 };
 
 use crate::action::PeerAddress;
-use crate::bytes_io::{Malformed, Reader, put_bytes, put_count, reserve};
+use crate::bytes_io::{FrameSink, Malformed, Reader, copied_len, put_bytes, put_count, put_shared, reserve};
 use crate::consensus::time::ToldTime;
 use crate::consensus::wire;
 use crate::edge::{DirectMessage, SessionDelivery};
@@ -313,23 +313,24 @@ impl PeerMessage {
     }
 
     /// Appends version, kind and fields; the shell puts the length before it.
-    pub fn encode(&self, out: &mut BytesMut) {
+    pub fn encode(&self, sink: &mut impl FrameSink) {
+        let out = sink.buffer();
         out.put_u8(FRAME_VERSION);
         match self {
             PeerMessage::Raft(group, message) => {
                 out.put_u8(1);
                 out.put_u32_le(group.0);
-                wire::encode(message, out);
+                wire::encode(message, sink);
             }
             PeerMessage::StreamAppend { group, stream, first, confirmed, commands } => {
                 out.put_u8(2);
                 put_stream(out, *group, *stream);
                 out.put_u64_le(first.0);
                 out.put_u64_le(confirmed.0);
-                reserve(out, commands.iter().map(Bytes::len));
+                reserve(out, commands.iter().map(copied_len));
                 put_count(out, commands.len());
                 for command in commands {
-                    put_bytes(out, command);
+                    put_shared(sink, command);
                 }
             }
             PeerMessage::StreamApplied { group, stream, after, applied, replies } => {
@@ -357,6 +358,8 @@ impl PeerMessage {
                 out.put_u8(5);
                 out.put_u32_le(group.0);
                 out.put_u64_le(incarnation.0);
+                let messages = items.iter().filter_map(|(_, _, delivery)| delivery.message.as_ref());
+                reserve(out, messages.map(|message| message.encoded_len()));
                 put_count(out, items.len());
                 for (conn, session, delivery) in items {
                     out.put_u64_le(conn.0);
@@ -805,7 +808,6 @@ fn put_delivery(out: &mut BytesMut, delivery: &SessionDelivery) {
         out.put_u32_le(*identifier);
     }
     if let Some(message) = &delivery.message {
-        reserve(out, [message.encoded_len()]);
         put_count(out, message.encoded_len());
         message.encode(out);
     }

@@ -88,9 +88,10 @@ pub trait DiskFile: Send + Sync {
     /// Writes all of `bytes`, growing the file if needed.
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
 
-    /// As `write_at`, where the rest of the last `PAGE_BYTES` page is within the file and means nothing. It may become zeros.
-    fn append_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.write_at(offset, bytes)
+    /// As `write_at` of the pieces joined, where the rest of the last `PAGE_BYTES` page is within the file and means nothing. It may
+    /// become zeros.
+    fn append_at(&self, offset: u64, pieces: &[&[u8]]) -> io::Result<()> {
+        self.write_at(offset, &pieces.concat())
     }
 
     /// Makes content and length durable. After an error nothing may be assumed: the process must stop.

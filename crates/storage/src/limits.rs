@@ -31,6 +31,9 @@ pub const SCAN_PIECE_BYTES: usize = 1 << 20;
 /// A write buffer larger than this is given back after the append that needed it.
 pub const WRITE_BUFFER_BYTES_KEPT: usize = 4 << 20;
 
+/// Data of this size is written from where it is, and not copied into that buffer.
+pub const UNCOPIED_DATA_BYTES_MIN: usize = 64 << 10;
+
 /// Cache of entries and bodies unless configured. Worst-case memory: this plus one read-ahead chunk per pool.
 pub const CACHE_BYTES_DEFAULT: u64 = 64 << 20;
 

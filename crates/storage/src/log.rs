@@ -16,7 +16,7 @@ use crate::bodies::Bodies;
 use crate::cache::{Cached, Origin, Place};
 use crate::copy::{CopyWriter, Row};
 use crate::disk::{Disk, DiskFile, PAGE_BYTES, is_no_space, leaves};
-use crate::field::{length_u32, memory};
+use crate::field::length_u32;
 use crate::index::{Position, SegmentState};
 use crate::limits::{
     APPEND_BYTES_MAX, BODY_FILE_BYTES_DEFAULT, BULK_APPEND_BYTES, CACHE_BYTES_DEFAULT,
@@ -24,7 +24,7 @@ use crate::limits::{
     SHORT_SEGMENT_BYTES, SPARE_SEGMENTS_DEFAULT, WRITE_BUFFER_BYTES_KEPT,
 };
 use crate::reader::{LogReader, ReadError, Shared};
-use crate::record::{Draft, Kind, SEGMENT_HEADER_BYTES, SegmentHeader, Stamp, encode, seed_of};
+use crate::record::{Draft, Encoded, Kind, SEGMENT_HEADER_BYTES, SegmentHeader, Stamp, seed_of};
 use crate::recovery::{self, OpenError, Recovery};
 use crate::segment::{segment_name, spare_name};
 use crate::{Group, HardState, Index, Term};
@@ -444,30 +444,30 @@ impl Log {
         }
         let start = self.head.offset;
         let mut positions = Vec::with_capacity(drafts.len());
-        let mut buffer = std::mem::take(&mut self.buffer);
-        buffer.clear();
-        buffer.reserve(memory(bytes));
+        let (mut encoded, mut end) = (Encoded::reusing(std::mem::take(&mut self.buffer)), start);
         for draft in drafts {
-            let (at, offset) = (buffer.len(), start + buffer.len() as u64);
-            let offset = u32::try_from(offset).expect("segments are below 4 GiB");
+            let (at, offset) = (encoded.copied.len(), u32::try_from(end).expect("segments are below 4 GiB"));
             let payload_bytes = length_u32(draft.payload_bytes());
             positions.push(Position { segment: self.head.number, offset, payload_bytes });
             if draft.kind == Kind::EpochStart {
                 self.stamp.epoch += 1;
             }
-            let header = encode(draft, self.stamp, self.head.seed, &mut buffer);
-            self.copy.push(&Row::of(&header, buffer.get(at..).unwrap_or_default(), offset));
+            let header = encoded.push(draft, self.stamp, self.head.seed);
+            self.copy.push(&Row::of(&header, encoded.copied.get(at..).unwrap_or_default(), offset));
             self.stamp.sequence += 1;
+            end += header.stride();
         }
+        let pieces = encoded.pieces();
+        let encoded_bytes: u64 = pieces.iter().map(|piece| piece.len() as u64).sum();
+        assert!(encoded_bytes == bytes, "the sum of the records is the length of the batch");
         // A segment made of a truncated spare may end within a page, and must not grow.
-        let result = if (start + bytes).next_multiple_of(PAGE_BYTES as u64) <= self.head.length {
-            self.head.file.append_at(start, &buffer)
+        let result = if end.next_multiple_of(PAGE_BYTES as u64) <= self.head.length {
+            self.head.file.append_at(start, &pieces)
         } else {
-            self.head.file.write_at(start, &buffer)
+            self.head.file.write_at(start, &pieces.concat())
         };
-        assert!(buffer.len() as u64 == bytes, "the sum of the records is the length of the batch");
-        buffer.shrink_to(WRITE_BUFFER_BYTES_KEPT);
-        self.buffer = buffer;
+        self.buffer = encoded.copied;
+        self.buffer.shrink_to(WRITE_BUFFER_BYTES_KEPT);
         let number = self.head.number;
         self.or_poison("write", &segment_name(number), result)?;
         self.head.offset += bytes;

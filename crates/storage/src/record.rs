@@ -8,7 +8,7 @@
 use bytes::Bytes;
 
 use crate::field::{array, length_u32, put, u32_at, u64_at};
-use crate::limits::RECORD_PAYLOAD_BYTES_MAX;
+use crate::limits::{RECORD_PAYLOAD_BYTES_MAX, UNCOPIED_DATA_BYTES_MIN};
 use crate::{Group, HardState, Index, Term};
 
 /// Version of the record format.
@@ -276,29 +276,65 @@ pub fn verify(seed: u32, bytes: &[u8]) -> Option<Header> {
     (checksum(seed, record)? == header.checksum).then_some(header)
 }
 
-/// Appends a record to `out` and gives its header.
-pub fn encode(draft: &Draft, stamp: Stamp, seed: u32, out: &mut Vec<u8>) -> Header {
-    let start = out.len();
-    let payload_bytes = draft.payload_bytes();
-    let header = Header {
-        kind: draft.kind,
-        entry_type: draft.entry_type,
-        group: draft.group,
-        stamp,
-        term: draft.term,
-        index: draft.index,
-        payload_bytes: length_u32(payload_bytes),
-        context_bytes: length_u32(draft.context.len()),
-        checksum: 0,
-    };
-    out.extend_from_slice(&header.head());
-    out.extend_from_slice(&draft.data);
-    out.extend_from_slice(&draft.context);
-    let written = out.get_mut(start..).expect("the record was just appended");
-    let checksum = checksum(seed, written).expect("a record is longer than its checksum field");
-    put(written, 4, &checksum.to_le_bytes());
-    out.resize(start + memory_padded(payload_bytes), 0);
-    Header { checksum, ..header }
+/// The records of one write. Large data stays in its draft; all else is copied.
+#[derive(Default)]
+pub struct Encoded<'a> {
+    /// All bytes but those of `uncopied`.
+    pub copied: Vec<u8>,
+    /// Data, with its place in `copied`.
+    uncopied: Vec<(usize, &'a [u8])>,
+}
+
+impl<'a> Encoded<'a> {
+    /// Copies into this buffer, whose content is dropped.
+    pub fn reusing(mut copied: Vec<u8>) -> Self {
+        copied.clear();
+        Self { copied, uncopied: Vec::new() }
+    }
+
+    /// Appends a record and gives its header.
+    pub fn push(&mut self, draft: &'a Draft, stamp: Stamp, seed: u32) -> Header {
+        let payload_bytes = draft.payload_bytes();
+        let mut header = Header {
+            kind: draft.kind,
+            entry_type: draft.entry_type,
+            group: draft.group,
+            stamp,
+            term: draft.term,
+            index: draft.index,
+            payload_bytes: length_u32(payload_bytes),
+            context_bytes: length_u32(draft.context.len()),
+            checksum: 0,
+        };
+        let mut checksum = RecordChecksum::new(seed);
+        for piece in [header.head().as_slice(), &draft.data, &draft.context] {
+            checksum.add(piece);
+        }
+        header.checksum = checksum.crc;
+        self.copied.extend_from_slice(&header.head());
+        if draft.data.len() >= UNCOPIED_DATA_BYTES_MIN {
+            self.uncopied.push((self.copied.len(), &draft.data));
+        } else {
+            self.copied.extend_from_slice(&draft.data);
+        }
+        self.copied.extend_from_slice(&draft.context);
+        let padding = memory_padded(payload_bytes) - header.record_bytes();
+        self.copied.resize(self.copied.len() + padding, 0);
+        header
+    }
+
+    /// The bytes of the records, in order.
+    pub fn pieces(&self) -> Vec<&[u8]> {
+        let mut pieces = Vec::with_capacity(2 * self.uncopied.len() + 1);
+        let (mut rest, mut from) = (self.copied.as_slice(), 0);
+        for (at, data) in self.uncopied.iter().copied() {
+            let (before, after) = rest.split_at(at - from);
+            pieces.extend([before, data]);
+            (rest, from) = (after, at);
+        }
+        pieces.push(rest);
+        pieces
+    }
 }
 
 fn memory_padded(payload_bytes: usize) -> usize {
@@ -378,5 +414,30 @@ impl SegmentHeader {
     /// Checksum seed of its records.
     pub fn seed(&self) -> u32 {
         seed_of(self.salt, self.number)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn records_verify_whether_their_data_was_copied_or_not() {
+        let large = UNCOPIED_DATA_BYTES_MIN;
+        let drafts = [large, large + 3, 0, large - 1, 5, large].map(|length| Draft {
+            data: (0..=250).cycle().take(length).collect(),
+            context: vec![9; length % 4].into(),
+            ..Draft::mark(Kind::Entry, 1, 2, 3)
+        });
+        let (mut encoded, stamp) = (Encoded::reusing(vec![1; 8]), Stamp { epoch: 1, sequence: 2, synced: 1 });
+        let headers = drafts.each_ref().map(|draft| encoded.push(draft, stamp, 7));
+        assert!(encoded.copied.len() < 2 * large);
+        let mut rest = Bytes::from(encoded.pieces().concat());
+        for (draft, header) in drafts.iter().zip(headers) {
+            let record = rest.split_to(memory_padded(draft.payload_bytes()));
+            assert_eq!(verify(7, &record), Some(header));
+            assert!(split_payload(&record, 0, &header) == Some((draft.data.clone(), draft.context.clone())));
+        }
+        assert!(rest.is_empty());
     }
 }

@@ -245,7 +245,7 @@ mod tests {
 
     use super::*;
     use crate::disk::{Disk, MemoryDisk};
-    use crate::record::{Draft, encode};
+    use crate::record::{Draft, Encoded};
 
     /// Zeros, and how often they were read.
     struct Short {
@@ -279,8 +279,9 @@ mod tests {
     #[test]
     fn record_among_zeros_is_found_at_every_offset() {
         let next = Stamp { epoch: 1, sequence: 5, synced: 5 };
-        let mut record = Vec::new();
-        encode(&Draft::mark(Kind::Entry, 1, 1, 1), Stamp { sequence: 7, synced: 6, ..next }, 7, &mut record);
+        let (draft, mut encoded) = (Draft::mark(Kind::Entry, 1, 1, 1), Encoded::default());
+        encoded.push(&draft, Stamp { sequence: 7, synced: 6, ..next }, 7);
+        let record = encoded.copied;
         let length = SEGMENT_HEADER_BYTES + 7 * ZERO_BLOCK_BYTES / 2;
         for at in (SEGMENT_HEADER_BYTES..=length - record.len()).step_by(RECORD_ALIGNMENT).skip(1) {
             let file = MemoryDisk::new().create("segment", length as u64).unwrap();

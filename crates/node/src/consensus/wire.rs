@@ -6,7 +6,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use raft::eraftpb::{ConfState, Entry, EntryType, Message, MessageType, Snapshot};
 
-use crate::bytes_io::{Malformed, Reader, put_bytes, put_count, reserve};
+use crate::bytes_io::{FrameSink, Malformed, Reader, copied_len, put_bytes, put_count, put_shared, reserve};
 use crate::limits::UNCOPIED_ENTRY_BYTES_MIN;
 
 /// Bytes of an encoded entry without data and context.
@@ -18,7 +18,8 @@ pub fn travels(message_type: MessageType) -> bool {
 }
 
 /// Appends the encoded message, whose type must travel.
-pub fn encode(message: &Message, out: &mut BytesMut) {
+pub fn encode(message: &Message, sink: &mut impl FrameSink) {
+    let out = sink.buffer();
     out.put_u8(message_type_code(message.get_msg_type()));
     for field in [
         message.to,
@@ -36,15 +37,17 @@ pub fn encode(message: &Message, out: &mut BytesMut) {
     }
     out.put_u8(u8::from(message.reject));
     put_bytes(out, &message.context);
-    reserve(out, message.entries.iter().flat_map(|entry| [entry.data.len(), entry.context.len()]));
+    reserve(out, message.entries.iter().flat_map(|entry| [copied_len(&entry.data), entry.context.len()]));
     put_count(out, message.entries.len());
     for entry in message.entries.iter() {
+        let out = sink.buffer();
         out.put_u8(entry_type_code(entry.get_entry_type()));
         out.put_u64_le(entry.term);
         out.put_u64_le(entry.index);
-        put_bytes(out, &entry.data);
-        put_bytes(out, &entry.context);
+        put_shared(sink, &entry.data);
+        put_bytes(sink.buffer(), &entry.context);
     }
+    let out = sink.buffer();
     match message.snapshot.as_ref().filter(|snapshot| !snapshot.is_empty()) {
         None => out.put_u8(0),
         Some(snapshot) => {

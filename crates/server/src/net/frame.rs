@@ -125,14 +125,25 @@ pub enum FrameError {
 /// Appends a frame whose payload `encode` writes. Leaves `out` as it was and returns false when the frame is above
 /// `FRAME_BYTES_MAX`.
 pub fn append(out: &mut BytesMut, kind: FrameKind, encode: impl FnOnce(&mut BytesMut)) -> bool {
+    let start = begin(out, kind);
+    encode(out);
+    end(out, start, 0)
+}
+
+/// Begins a frame, and returns where it starts.
+pub(super) fn begin(out: &mut BytesMut, kind: FrameKind) -> usize {
     let start = out.len();
     out.put_u32_le(0);
     if let Some(code) = kind.code() {
         out.put_u8(FRAME_VERSION);
         out.put_u8(code);
     }
-    encode(out);
-    let length = out.len().saturating_sub(start + LENGTH_BYTES);
+    start
+}
+
+/// Ends the frame at `start`, of which `shared_bytes` are kept outside `out`. Removes it and returns false when it is too long.
+pub(super) fn end(out: &mut BytesMut, start: usize, shared_bytes: usize) -> bool {
+    let length = out.len().saturating_sub(start + LENGTH_BYTES) + shared_bytes;
     let head = u32::try_from(length).ok().filter(|_| length <= FRAME_BYTES_MAX);
     let (Some(head), Some(place)) = (head, out.get_mut(start..start + LENGTH_BYTES)) else {
         out.truncate(start);

@@ -12,6 +12,7 @@
 //! message), `FRAME_BYTES_MAX`, `PEER_HANDSHAKES_MAX`. See: docs/formats/peer-frame.md.
 
 mod error;
+mod frame_queue;
 mod incoming;
 mod knock;
 mod lane;
@@ -47,6 +48,7 @@ use crate::net::peer_addresses::PeerAddresses;
 use crate::net::tls::{PeerTls, check_name};
 
 pub use error::PeerError;
+pub use frame_queue::FrameQueue;
 pub use incoming::Incoming;
 pub use lane::Urgency;
 use lane::{Lane, QueueFull};
@@ -411,12 +413,12 @@ impl Links {
     }
 
     /// Queues a message on the raft link. False: the link is down or full, and the message is lost.
-    pub fn send(&self, to: NodeId, urgency: Urgency, encode: impl FnOnce(&mut BytesMut)) -> bool {
+    pub fn send(&self, to: NodeId, urgency: Urgency, encode: impl FnOnce(&mut FrameQueue)) -> bool {
         self.peers.read().get(&to).is_some_and(|peer| peer.raft.push(urgency, encode))
     }
 
     /// Queues a message on the routing link; it waits there while the link is down. False: the queue is full.
-    pub fn forward(&self, to: NodeId, encode: impl FnOnce(&mut BytesMut)) -> bool {
+    pub fn forward(&self, to: NodeId, encode: impl FnOnce(&mut FrameQueue)) -> bool {
         self.peers.read().get(&to).is_some_and(|peer| {
             let queued = peer.routing.push(Urgency::Plain, encode);
             peer.routing.wake_writer();

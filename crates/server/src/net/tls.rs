@@ -172,7 +172,12 @@ impl PeerTls {
             roots.add(authority).map_err(|error| setup(&error))?;
         }
         let roots = Arc::new(roots);
-        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let mut provider = rustls::crypto::aws_lc_rs::default_provider();
+        // The cheapest suite comes first. See: docs/decisions/0072-large-entries-are-not-copied.md.
+        provider
+            .cipher_suites
+            .sort_by_key(|suite| suite.suite() != rustls::CipherSuite::TLS13_AES_128_GCM_SHA256);
+        let provider = Arc::new(provider);
         let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
             .build()
             .map_err(|error| setup(&error))?;
@@ -302,5 +307,16 @@ mod tests {
                 assert_eq!(shake_hands(&client, "n2", other.server.config()).unwrap(), HandshakeKind::Full);
             }
         }
+    }
+
+    #[tokio::test]
+    async fn nodes_agree_on_the_cheapest_cipher() {
+        let authority = Authority::new();
+        let (chain, key) = authority.issue("n1");
+        let tls = PeerTls::new(vec![authority.0.as_ref().der().clone()], chain, key).unwrap();
+        let (near, far) = tokio::io::duplex(1 << 16);
+        let (stream, _accepted) = tokio::try_join!(tls.connect(near, "n1"), tls.accept(far)).unwrap();
+        let suite = stream.get_ref().1.negotiated_cipher_suite().unwrap().suite();
+        assert_eq!(suite, rustls::CipherSuite::TLS13_AES_128_GCM_SHA256);
     }
 }

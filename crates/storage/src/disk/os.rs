@@ -181,15 +181,24 @@ impl DiskFile for OsFile {
     }
 
     /// The kernel reads a page from the device before it changes a part of it, unless the page is cached. A scrub leaves none cached.
-    fn append_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+    fn append_at(&self, mut offset: u64, pieces: &[&[u8]]) -> io::Result<()> {
         static ZEROS: [u8; PAGE_BYTES] = [0; PAGE_BYTES];
-        let end = offset + bytes.len() as u64;
+        let end = offset + pieces.iter().map(|piece| piece.len() as u64).sum::<u64>();
         let padding = end.next_multiple_of(PAGE_BYTES as u64) - end;
         let enters_page = end > offset.next_multiple_of(PAGE_BYTES as u64);
         let zeros = ZEROS.get(..memory(padding)).filter(|_| enters_page).unwrap_or_default();
-        let slices = [IoSlice::new(bytes), IoSlice::new(zeros)];
-        let written = rustix::io::retry_on_intr(|| rustix::io::pwritev(&self.0, &slices, offset))?;
-        self.write_at(offset + written as u64, bytes.get(written..).unwrap_or_default())
+        let mut slices: Vec<_> = pieces.iter().copied().chain([zeros]).map(IoSlice::new).collect();
+        let mut unwritten = slices.as_mut_slice();
+        // One call takes at most 1,024 pieces and about 2 GiB.
+        while offset < end {
+            let written = rustix::io::retry_on_intr(|| rustix::io::pwritev(&self.0, unwritten, offset))?;
+            if written == 0 {
+                return Err(io::ErrorKind::WriteZero.into());
+            }
+            IoSlice::advance_slices(&mut unwritten, written);
+            offset += written as u64;
+        }
+        Ok(())
     }
 
     fn sync_data(&self) -> io::Result<()> {

@@ -54,8 +54,10 @@ fn append_that_enters_a_page_writes_all_of_it_and_no_more() {
     {
         let mut expected = vec![9; 3 * PAGE_BYTES];
         file.write_at(0, &expected).unwrap();
-        file.append_at(start as u64, &vec![1; end - start]).unwrap();
-        expected[start..end].fill(1);
+        let bytes: Vec<u8> = (10..=250).cycle().take(end - start).collect();
+        // The longer appends have more pieces than one system call takes.
+        file.append_at(start as u64, &bytes.chunks(2).collect::<Vec<_>>()).unwrap();
+        expected[start..end].copy_from_slice(&bytes);
         expected[end..padded].fill(0);
         assert!(read_up_to(file.as_ref(), 0, 4 * PAGE_BYTES).unwrap() == expected, "{start}..{end}");
     }

@@ -9,17 +9,19 @@ use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
-use bytes::BytesMut;
+use bytes::{Buf, BufMut};
 use futures_util::FutureExt;
 use parking_lot::{Mutex, MutexGuard};
+use quorate_node::FrameSink;
 use tokio::io::{AsyncWriteExt, WriteHalf};
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 use tokio_rustls::TlsStream;
 
+use super::frame_queue::FrameQueue;
 use super::socket::PeerSocket;
 use crate::limits::{PEER_KEEP_ALIVE, PEER_UNHURRIED_WAIT, PEER_WRITE_AT_ONCE_BYTES_MAX, PEER_WRITE_BYTES};
-use crate::net::frame::{self, FrameKind};
+use crate::net::frame::FrameKind;
 use crate::net::hello::LinkKind;
 
 /// Capacity that an empty outgoing buffer may keep.
@@ -51,7 +53,7 @@ pub(super) struct Lane {
 #[derive(Default)]
 pub(super) struct Outgoing {
     bytes: Backlog,
-    urgent: BytesMut,
+    urgent: FrameQueue,
     /// Set while the link is up. It is weak, so that the socket closes with its task.
     writer: Option<Weak<SharedWriter>>,
     full: bool,
@@ -62,14 +64,14 @@ pub(super) struct Outgoing {
 /// Whole frames, in pieces of about `PEER_WRITE_BYTES`. One buffer for all would be copied each time it grows.
 #[derive(Default)]
 struct Backlog {
-    sealed: VecDeque<BytesMut>,
+    sealed: VecDeque<FrameQueue>,
     sealed_bytes: usize,
-    open: BytesMut,
+    open: FrameQueue,
 }
 
 impl Backlog {
     fn len(&self) -> usize {
-        self.sealed_bytes + self.open.len()
+        self.sealed_bytes + self.open.remaining()
     }
 
     fn is_empty(&self) -> bool {
@@ -81,19 +83,19 @@ impl Backlog {
     }
 
     /// Where the next frame goes.
-    fn end(&mut self) -> &mut BytesMut {
-        if self.open.len() >= PEER_WRITE_BYTES {
-            self.sealed_bytes += self.open.len();
+    fn end(&mut self) -> &mut FrameQueue {
+        if self.open.remaining() >= PEER_WRITE_BYTES {
+            self.sealed_bytes += self.open.remaining();
             self.sealed.push_back(std::mem::take(&mut self.open));
         }
         &mut self.open
     }
 
     /// Moves the oldest piece into `empty`, whose buffer may be used again.
-    fn take(&mut self, empty: &mut BytesMut) {
+    fn take(&mut self, empty: &mut FrameQueue) {
         match self.sealed.pop_front() {
             Some(piece) => {
-                self.sealed_bytes -= piece.len();
+                self.sealed_bytes -= piece.remaining();
                 *empty = piece;
             }
             None => std::mem::swap(empty, &mut self.open),
@@ -110,7 +112,7 @@ type SharedWriter = tokio::sync::Mutex<Writer>;
 pub(super) struct Writer {
     socket: WriteHalf<TlsStream<PeerSocket>>,
     /// In the order in which they leave.
-    taken: [BytesMut; 2],
+    taken: [FrameQueue; 2],
     /// Whether the socket has all of them.
     is_done: bool,
     /// Whether anything was written since the task last looked.
@@ -144,7 +146,7 @@ impl Lane {
         outgoing.writer = None;
         if self.kind == LinkKind::Raft {
             outgoing.bytes.clear();
-            outgoing.urgent.clear();
+            outgoing.urgent = FrameQueue::default();
         }
     }
 
@@ -162,25 +164,25 @@ impl Lane {
     }
 
     /// Appends a message. False: it was dropped.
-    pub(super) fn push(&self, urgency: Urgency, encode: impl FnOnce(&mut BytesMut)) -> bool {
+    pub(super) fn push(&self, urgency: Urgency, encode: impl FnOnce(&mut FrameQueue)) -> bool {
         let mut outgoing = self.outgoing.lock();
         if self.kind == LinkKind::Raft && outgoing.writer.is_none() {
             return false;
         }
         if urgency != Urgency::Unhurried {
             outgoing.waits_until = None;
-        } else if outgoing.bytes.is_empty() && outgoing.urgent.is_empty() {
+        } else if outgoing.bytes.is_empty() && !outgoing.urgent.has_remaining() {
             outgoing.waits_until = Some(Instant::now() + PEER_UNHURRIED_WAIT);
         }
         let (queued, queue) = match urgency {
             Urgency::Unhurried | Urgency::Plain => (outgoing.bytes.len(), outgoing.bytes.end()),
-            Urgency::Urgent => (outgoing.urgent.len(), &mut outgoing.urgent),
+            Urgency::Urgent => (outgoing.urgent.remaining(), &mut outgoing.urgent),
         };
         if queued >= self.bytes_max {
             outgoing.full = true;
             return false;
         }
-        frame::append(queue, FrameKind::Message, encode)
+        queue.append(FrameKind::Message, encode)
     }
 
     /// Has the link's task write what is queued.
@@ -192,7 +194,7 @@ impl Lane {
     /// Returns when to call again, if something still waits for company.
     pub(super) fn flush(&self, now: Instant) -> Option<Instant> {
         let mut outgoing = self.outgoing.lock();
-        let bytes = outgoing.bytes.len() + outgoing.urgent.len();
+        let bytes = outgoing.bytes.len() + outgoing.urgent.remaining();
         if bytes == 0 && !outgoing.full {
             return None;
         }
@@ -225,7 +227,7 @@ impl Lane {
                     return Ok(QueueFull);
                 }
                 if std::mem::take(&mut has_waited_long) && !writer.has_written {
-                    frame::append(&mut outgoing.urgent, FrameKind::KeepAlive, |_| ());
+                    outgoing.urgent.append(FrameKind::KeepAlive, |_| ());
                 }
                 writer.take(&mut outgoing);
             }
@@ -248,20 +250,19 @@ impl Writer {
         // What becomes urgent later waits for this piece only.
         outgoing.bytes.take(plain);
         // One record of TLS and one system call, where the copy is cheap.
-        if !urgent.is_empty() && plain.len() <= PEER_WRITE_AT_ONCE_BYTES_MAX {
-            urgent.extend_from_slice(plain);
-            plain.clear();
+        if urgent.has_remaining() && plain.remaining() <= PEER_WRITE_AT_ONCE_BYTES_MAX {
+            urgent.buffer().put(&mut *plain);
         }
-        self.is_done = urgent.is_empty() && plain.is_empty();
+        self.is_done = !urgent.has_remaining() && !plain.has_remaining();
     }
 
     /// Writes what was taken. If the future is dropped, the next one goes on where it stopped.
     async fn finish(&mut self) -> io::Result<()> {
         for frames in &mut self.taken {
-            let is_large = frames.capacity() > SPARE_BYTES_MAX;
+            let is_large = frames.buffer().capacity() > SPARE_BYTES_MAX;
             self.socket.write_all_buf(frames).await?;
             if is_large {
-                *frames = BytesMut::new();
+                *frames = FrameQueue::default();
             }
         }
         self.socket.flush().await?;
@@ -272,8 +273,6 @@ impl Writer {
 
 #[cfg(test)]
 mod tests {
-    use bytes::BufMut;
-
     use super::*;
     use crate::limits::PEER_OUTGOING_BYTES_MAX;
 
@@ -281,7 +280,7 @@ mod tests {
     fn unhurried_message_leaves_with_the_next_one_or_when_its_time_is_up() {
         let (lane, start) = (Lane::new(LinkKind::Raft, PEER_OUTGOING_BYTES_MAX), Instant::now());
         lane.outgoing.lock().writer = Some(Weak::new());
-        let push = |urgency| assert!(lane.push(urgency, |out| out.extend_from_slice(b"xx")));
+        let push = |urgency| assert!(lane.push(urgency, |out| out.buffer().extend_from_slice(b"xx")));
         let flush = |now| (lane.flush(now), lane.ready.notified().now_or_never().is_some());
         push(Urgency::Unhurried);
         let until = flush(start).0.unwrap();
@@ -301,8 +300,8 @@ mod tests {
             let lane = Lane::new(kind, PEER_OUTGOING_BYTES_MAX);
             lane.outgoing.lock().writer = Some(Weak::new());
             let message = vec![0u8; 8 * 1024 * 1024];
-            let taken =
-                (0..).take_while(|_| lane.push(Urgency::Plain, |out| out.extend_from_slice(&message)));
+            let taken = (0..)
+                .take_while(|_| lane.push(Urgency::Plain, |out| out.buffer().extend_from_slice(&message)));
             assert_eq!(taken.count(), 8);
             assert!(lane.outgoing.lock().full);
         }
@@ -311,11 +310,14 @@ mod tests {
     #[test]
     fn backlog_leaves_in_order_and_in_pieces_of_whole_frames() {
         let (mut backlog, frame) = (Backlog::default(), PEER_WRITE_BYTES * 2 / 3);
-        (1..=5).for_each(|number| backlog.end().put_bytes(number, frame));
+        (1..=5).for_each(|number| backlog.end().buffer().put_bytes(number, frame));
         for (first, frames, left) in [(1, 2, 3), (3, 2, 1), (5, 1, 0)] {
-            let mut piece = BytesMut::new();
+            let mut piece = FrameQueue::default();
             backlog.take(&mut piece);
-            assert_eq!((piece[0], piece.len(), backlog.len()), (first, frames * frame, left * frame));
+            assert_eq!(
+                (piece.chunk()[0], piece.remaining(), backlog.len()),
+                (first, frames * frame, left * frame)
+            );
         }
     }
 }

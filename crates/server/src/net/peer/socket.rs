@@ -8,12 +8,15 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use tokio::io::unix::AsyncFd;
-use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, BufReader, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 
+use crate::limits::PEER_READ_BYTES;
+
 pub(super) struct PeerSocket {
-    stream: TcpStream,
+    /// Buffered, because rustls asks for 4 KiB at a time.
+    stream: BufReader<TcpStream>,
     /// A second descriptor, for writing, if `stream` belongs to another runtime.
     writer: Option<AsyncFd<std::net::TcpStream>>,
 }
@@ -21,7 +24,7 @@ pub(super) struct PeerSocket {
 impl PeerSocket {
     pub(super) fn new(stream: TcpStream) -> io::Result<Self> {
         stream.set_nodelay(true)?;
-        Ok(PeerSocket { stream, writer: None })
+        Ok(PeerSocket { stream: BufReader::with_capacity(PEER_READ_BYTES, stream), writer: None })
     }
 
     /// From now on `reader` watches for incoming bytes, and the current runtime only for room to write.
@@ -30,10 +33,10 @@ impl PeerSocket {
         reason = "its successor is unsafe, for descriptors that can change; this one is owned and never replaced"
     )]
     pub(super) fn divide(&mut self, reader: &Handle) -> io::Result<()> {
-        let duplicate = || self.stream.as_fd().try_clone_to_owned().map(std::net::TcpStream::from);
+        let duplicate = || self.stream.get_ref().as_fd().try_clone_to_owned().map(std::net::TcpStream::from);
         self.writer = Some(AsyncFd::with_interest(duplicate()?, Interest::WRITABLE)?);
         let _entered = reader.enter();
-        self.stream = TcpStream::from_std(duplicate()?)?;
+        *self.stream.get_mut() = TcpStream::from_std(duplicate()?)?;
         Ok(())
     }
 }

@@ -120,8 +120,9 @@ struct TestNode {
 }
 
 /// A message as the node encodes it: version and kind first.
-fn message(text: &[u8]) -> impl FnOnce(&mut BytesMut) {
-    move |out| {
+fn message(text: &[u8]) -> impl FnOnce(&mut FrameQueue) {
+    move |sink| {
+        let out = quorate_node::FrameSink::buffer(sink);
         out.extend_from_slice(&[1, 5]);
         out.extend_from_slice(text);
     }
