@@ -68,7 +68,8 @@ fn tdsim_that_fails_within_transactions_goes_unnoticed_by_publishers() {
     plant.add("readings", "");
     let feed = Feed::start("readings", vec![plant.port()]);
     feed.wait_written(&plant);
-    for fault in ["drop-after COMMIT", "drop-before COMMIT", "error:1205 INSERT BULK"] {
+    // A bare COMMIT would also match the READ COMMITTED that every connection begins with.
+    for fault in ["drop-after COMMIT TRANSACTION", "drop-before COMMIT TRANSACTION", "error:1205 INSERT"] {
         plant.database.ask(&format!("fault {fault}")).unwrap();
         feed.wait_written(&plant);
     }
