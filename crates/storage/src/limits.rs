@@ -37,7 +37,7 @@ pub const UNCOPIED_DATA_BYTES_MIN: usize = 64 << 10;
 /// Cache of entries and bodies unless configured. Worst-case memory: this plus one read-ahead chunk per pool.
 pub const CACHE_BYTES_DEFAULT: u64 = 64 << 20;
 
-/// What a cached entry costs beside its payload: key, queue slot, two handles.
+/// What a cached entry costs beside its payload: its key and two handles, in a tree whose nodes are about half full.
 pub const CACHE_ENTRY_OVERHEAD_BYTES: u64 = 160;
 
 /// Bytes that one cache miss reads from the disk at most, unless the wanted record is larger. Sequential drains of a backlog then
