@@ -1,6 +1,6 @@
 //! MQTT 3.1, 3.1.1 and 5.0: bytes to packets and back, and the rules of topics.
 //!
-//! Owns: packet types, their strict decoding and encoding, topic name and topic filter rules.
+//! Owns: packet types, their strict decoding and encoding, topic name and topic filter rules; [`Thin`], for the crates above.
 //! Does not: know connections, sessions, time or any input and output.
 //! Limits: every decode is bounded by [`Limits`]; nothing is allocated before a length is checked.
 //! Spec: MQTT 3.1, MQTT 3.1.1, MQTT 5.0 chapters 1 to 4.7.
@@ -17,6 +17,7 @@ pub mod reason;
 #[cfg(test)]
 mod testing;
 pub mod text;
+mod thin;
 pub mod topic;
 mod writer;
 
@@ -28,4 +29,5 @@ pub use packet::*;
 pub use property::PropertyRule;
 pub use reason::ReasonCode;
 pub use text::{Text, TextError};
+pub use thin::{Thin, ThinDeque, Vacant};
 pub use topic::{TopicError, TopicFilter, TopicName};

@@ -9,13 +9,13 @@
 //! Spec: MQTT 5, chapters 3 and 4.
 
 use core::time::Duration;
-use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::BytesMut;
 use quorate_codec::{
     Ack, Connect, DecodeError, Disconnect, Packet, PacketId, ProtocolVersion, Publish, PublishParts,
-    PublishQoS, QoS, ReasonCode, Role, SubAck, Subscribe, Text, TopicName, UnsubAck, Unsubscribe,
+    PublishQoS, QoS, ReasonCode, Role, SubAck, Subscribe, Text, Thin, ThinDeque, TopicName, UnsubAck,
+    Unsubscribe,
 };
 
 use crate::close::{CloseCause, Ending, Explanation, disconnect, rule_of};
@@ -170,13 +170,13 @@ pub struct Connection {
     written: u64,
     /// Bytes that the client had taken when the output timer was set.
     taken_before: u64,
-    traffic: Traffic,
+    traffic: Thin<Traffic>,
     /// Somebody watches.
     observer: Option<Box<Observer>>,
     cause: Option<CloseCause>,
     /// Until the CONNECT is accepted, and after a violation.
     ending: Option<Box<Ending>>,
-    events: VecDeque<Event>,
+    events: ThinDeque<Event>,
     output: BytesMut,
 }
 
@@ -206,11 +206,11 @@ impl Connection {
             reading: Reading::Open,
             written: 0,
             taken_before: 0,
-            traffic: Traffic::default(),
+            traffic: Thin::default(),
             observer: None,
             cause: None,
             ending: None,
-            events: VecDeque::new(),
+            events: ThinDeque::default(),
             output: BytesMut::new(),
             config,
         }
@@ -222,6 +222,8 @@ impl Connection {
         if self.phase == Phase::Opening {
             self.handle_first(input, now);
         }
+        // The packets of one call came at one time, so the first restarts the timer for all.
+        let mut timed = None;
         while self.phase != Phase::Opening && self.wants_read() {
             let (before, first) = (input.len(), input.first().copied());
             match quorate_codec::decode(input, self.version, Role::Client, &self.config.limits) {
@@ -238,7 +240,9 @@ impl Connection {
                         if matches!(packet, Packet::PingReq) {
                             self.keep_alive.pinged();
                         }
-                        self.restart_keep_alive(now);
+                        if timed.replace(self.keep_alive) != Some(self.keep_alive) {
+                            self.restart_keep_alive(now);
+                        }
                         self.handle_packet(packet);
                     }
                     self.blame_packet();
@@ -530,8 +534,9 @@ impl Connection {
 
     /// A client that takes none of its output is closed as soon as a silent one would be.
     pub fn hold_output_to_keep_alive(&mut self) {
+        let silence_max = self.keep_alive.silence_max(&self.config);
         let deadline = &mut Arc::make_mut(&mut self.config).output_deadline;
-        *deadline = self.keep_alive.silence_max.map_or(*deadline, |silence| silence.min(*deadline));
+        *deadline = silence_max.map_or(*deadline, |silence| silence.min(*deadline));
     }
 
     /// The client's side of the socket is closed.
@@ -547,9 +552,7 @@ impl Connection {
     /// Gives empty buffers back. To be called before the connection waits.
     pub fn release_buffers(&mut self) {
         self.outbound.release_buffer();
-        if self.events.is_empty() {
-            self.events = VecDeque::new();
-        }
+        self.events.release_buffer();
         // Also without capacity: a buffer that was consumed to its end reports none, and still holds its memory.
         if self.output.is_empty() {
             self.output = BytesMut::new();
@@ -600,7 +603,7 @@ impl Connection {
 
     /// What went through since the last call.
     pub fn take_traffic(&mut self) -> Traffic {
-        std::mem::take(&mut self.traffic)
+        self.traffic.take_all()
     }
 
     /// From now on each packet is recorded, with so many bytes of payloads; with `None`, none is, and what was is forgotten.
@@ -909,7 +912,7 @@ impl Connection {
     }
 
     fn restart_keep_alive(&mut self, now: Duration) {
-        if let Some(silence_max) = self.keep_alive.silence_max {
+        if let Some(silence_max) = self.keep_alive.silence_max(&self.config) {
             self.timers.set(Timer::KeepAlive, now, silence_max);
         }
     }

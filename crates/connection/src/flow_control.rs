@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::num::NonZeroU16;
 
-use quorate_codec::{PacketId, QoS};
+use quorate_codec::{PacketId, QoS, Thin};
 
 use crate::packet_id_map::PacketIdMap;
 
@@ -50,14 +50,14 @@ pub(crate) struct Inbound {
     /// Of those given and not answered, the ones of QoS 1.
     at_least_once: usize,
     /// Packet identifiers of QoS 2 without PUBCOMP.
-    exactly_once: BTreeSet<PacketId>,
+    exactly_once: Thin<BTreeSet<PacketId>>,
 }
 
 impl Inbound {
     /// A window of so many publishes; zero counts as 1.
     pub(crate) fn new(receive_max: u16) -> Self {
         let window = usize::from(receive_max.max(1));
-        Inbound { window, given: 0, answered: 0, at_least_once: 0, exactly_once: BTreeSet::new() }
+        Inbound { window, given: 0, answered: 0, at_least_once: 0, exactly_once: Thin::default() }
     }
 
     /// As many publishes wait for this side as may: for PUBACK or PUBREC.
@@ -111,6 +111,7 @@ impl Inbound {
     /// PUBCOMP goes out.
     pub(crate) fn complete(&mut self, packet_id: PacketId) {
         self.exactly_once.remove(&packet_id);
+        self.exactly_once.release_buffer();
     }
 }
 
@@ -132,7 +133,7 @@ pub(crate) enum Awaits {
 pub(crate) struct Outbound {
     window: u16,
     in_flight: PacketIdMap<Awaits>,
-    unknown: u64,
+    unknown: u32,
 }
 
 impl Outbound {
@@ -175,12 +176,12 @@ impl Outbound {
 
     /// An acknowledgement that acknowledges nothing.
     pub(crate) fn count_unknown(&mut self) {
-        self.unknown += 1;
+        self.unknown = self.unknown.saturating_add(1);
     }
 
     /// Acknowledgements that acknowledged nothing.
     pub(crate) fn unknown(&self) -> u64 {
-        self.unknown
+        self.unknown.into()
     }
 }
 

@@ -12,12 +12,10 @@ use crate::limits::SERVER_KEEP_ALIVE_S;
 /// What was agreed with a client.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct KeepAlive {
-    /// How long a silence may last; `None` for ever.
-    pub(crate) silence_max: Option<Duration>,
+    /// The Keep Alive that the client is held to, in seconds; 0 for none.
+    held_s: u16,
     /// Server Keep Alive to announce, in seconds [MQTT-3.1.2-21].
     pub(crate) server_s: Option<u16>,
-    /// How long a silence may last from the first PINGREQ on, when that is another time.
-    once_pinging: Option<Duration>,
 }
 
 impl KeepAlive {
@@ -30,26 +28,23 @@ impl KeepAlive {
         let five = connect.version == ProtocolVersion::V5;
         if asked == 0 {
             let told = (five && max != 0).then_some(max.min(SERVER_KEEP_ALIVE_S));
-            let idle = config.idle_deadline;
-            KeepAlive {
-                silence_max: (!idle.is_zero()).then_some(idle),
-                server_s: told,
-                once_pinging: told.and_then(one_and_a_half),
-            }
+            KeepAlive { held_s: 0, server_s: told }
         } else {
-            let too_long = five && max != 0 && asked > max;
-            let held = if too_long { max } else { asked };
-            let server_s = too_long.then_some(max);
-            KeepAlive { silence_max: one_and_a_half(held), server_s, once_pinging: None }
+            let server_s = (five && max != 0 && asked > max).then_some(max);
+            KeepAlive { held_s: server_s.unwrap_or(asked), server_s }
         }
     }
 
     /// PINGREQ: the client has a Keep Alive, whatever it asked for.
     pub(crate) fn pinged(&mut self) {
-        self.silence_max = self.once_pinging.take().or(self.silence_max);
+        self.held_s = self.server_s.unwrap_or(self.held_s);
     }
-}
 
-fn one_and_a_half(seconds: u16) -> Option<Duration> {
-    (seconds != 0).then(|| Duration::from_millis(u64::from(seconds) * 1500))
+    /// How long a silence may last; `None` for ever.
+    pub(crate) fn silence_max(self, config: &Config) -> Option<Duration> {
+        match self.held_s {
+            0 => Some(config.idle_deadline).filter(|idle| !idle.is_zero()),
+            seconds => Some(Duration::from_millis(u64::from(seconds) * 1500)),
+        }
+    }
 }

@@ -17,7 +17,6 @@ mod keep_alive;
 pub mod limits;
 mod observer;
 mod packet_id_map;
-mod thin_deque;
 mod timer;
 mod topic_alias;
 mod traffic;
@@ -28,8 +27,7 @@ pub use connection::{Accept, AuthStep, Connection, Delivery, Event, NotSent, Rea
 pub use flow_control::PublishToken;
 pub use observer::PacketRecord;
 pub use packet_id_map::PacketIdMap;
-pub use thin_deque::ThinDeque;
-pub use timer::Timer;
+pub use timer::{Deadline, Timer};
 pub use traffic::Traffic;
 
 #[cfg(test)]

@@ -3,17 +3,15 @@
 //! Identifiers are mostly given in turn and acknowledged in order, so a sorted queue needs neither a search nor an allocation for each.
 //! Limits: any other order moves at most half of the entries, which are a few bytes each.
 
-use std::collections::VecDeque;
-
-use quorate_codec::PacketId;
+use quorate_codec::{PacketId, ThinDeque};
 
 /// A small value for each of some packet identifiers.
 #[derive(Debug)]
-pub struct PacketIdMap<V>(VecDeque<(PacketId, V)>);
+pub struct PacketIdMap<V>(ThinDeque<(PacketId, V)>);
 
 impl<V> Default for PacketIdMap<V> {
     fn default() -> Self {
-        PacketIdMap(VecDeque::new())
+        PacketIdMap(ThinDeque::default())
     }
 }
 
@@ -54,11 +52,10 @@ impl<V: Copy> PacketIdMap<V> {
 
     /// Gives its memory back, if it is empty.
     pub fn release_buffer(&mut self) {
-        if self.is_empty() {
-            self.0 = VecDeque::new();
-        }
+        self.0.release_buffer();
     }
 
+    #[inline]
     fn search(&self, packet_id: PacketId) -> Result<usize, usize> {
         if self.0.front().is_some_and(|(first, _)| *first == packet_id) {
             Ok(0)

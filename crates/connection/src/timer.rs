@@ -21,18 +21,50 @@ pub enum Timer {
 
 const TIMERS: [Timer; 5] = [Timer::Connect, Timer::Answer, Timer::Packet, Timer::KeepAlive, Timer::Output];
 
+/// A time or none, in half the room of an `Option<Duration>`. A time beyond 584 years counts as none.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Deadline {
+    nanoseconds: u64,
+}
+
+impl Deadline {
+    /// None. It sorts after every time.
+    pub const NEVER: Deadline = Deadline { nanoseconds: u64::MAX };
+
+    /// This time.
+    pub fn at(time: Duration) -> Deadline {
+        u64::try_from(time.as_nanos()).map_or(Deadline::NEVER, |nanoseconds| Deadline { nanoseconds })
+    }
+
+    /// Whether there is a time, and it is not after `now`.
+    pub fn has_come(self, now: Duration) -> bool {
+        self.time().is_some_and(|time| time <= now)
+    }
+
+    /// The time, if there is one.
+    pub fn time(self) -> Option<Duration> {
+        (self != Deadline::NEVER).then(|| Duration::from_nanos(self.nanoseconds))
+    }
+}
+
+impl Default for Deadline {
+    fn default() -> Self {
+        Deadline::NEVER
+    }
+}
+
 /// When each timer expires.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TimerTable {
-    connect: Option<Duration>,
-    answer: Option<Duration>,
-    packet: Option<Duration>,
-    keep_alive: Option<Duration>,
-    output: Option<Duration>,
+    connect: Deadline,
+    answer: Deadline,
+    packet: Deadline,
+    keep_alive: Deadline,
+    output: Deadline,
 }
 
 impl TimerTable {
-    fn slot(&mut self, timer: Timer) -> &mut Option<Duration> {
+    fn slot(&mut self, timer: Timer) -> &mut Deadline {
         match timer {
             Timer::Connect => &mut self.connect,
             Timer::Answer => &mut self.answer,
@@ -44,24 +76,24 @@ impl TimerTable {
 
     /// Sets a timer to `after` from `now`, or sets it anew.
     pub(crate) fn set(&mut self, timer: Timer, now: Duration, after: Duration) {
-        *self.slot(timer) = Some(now.saturating_add(after));
+        *self.slot(timer) = Deadline::at(now.saturating_add(after));
     }
 
     /// Lets a timer that runs expire later by so much.
     pub(crate) fn put_off(&mut self, timer: Timer, by: Duration) {
-        if let Some(at) = self.slot(timer) {
-            *at = at.saturating_add(by);
+        if let Some(at) = self.slot(timer).time() {
+            self.set(timer, at, by);
         }
     }
 
     /// Whether a timer runs.
     pub(crate) fn runs(&mut self, timer: Timer) -> bool {
-        self.slot(timer).is_some()
+        self.slot(timer).time().is_some()
     }
 
     /// Stops a timer.
     pub(crate) fn stop(&mut self, timer: Timer) {
-        *self.slot(timer) = None;
+        *self.slot(timer) = Deadline::NEVER;
     }
 
     /// Stops all.
@@ -71,13 +103,14 @@ impl TimerTable {
 
     /// The next deadline.
     pub(crate) fn next(&self) -> Option<Duration> {
-        [self.connect, self.answer, self.packet, self.keep_alive, self.output].into_iter().flatten().min()
+        [self.connect, self.answer, self.packet, self.keep_alive, self.output].into_iter().min()?.time()
     }
 
     /// A timer that has expired, which then stops, and how long ago.
     pub(crate) fn expired(&mut self, now: Duration) -> Option<(Timer, Duration)> {
         TIMERS.into_iter().find_map(|timer| {
-            let at = self.slot(timer).take_if(|at| *at <= now)?;
+            let at = self.slot(timer).time().filter(|at| *at <= now)?;
+            self.stop(timer);
             Some((timer, now - at))
         })
     }
@@ -89,6 +122,15 @@ mod tests {
 
     const fn s(seconds: u64) -> Duration {
         Duration::from_secs(seconds)
+    }
+
+    #[test]
+    fn deadline_is_exact_and_one_too_far_away_never_comes() {
+        let time = Duration::new(u32::MAX.into(), 1);
+        assert_eq!(Deadline::at(time).min(Deadline::NEVER).time(), Some(time));
+        assert!(Deadline::at(time).has_come(time));
+        assert!(!Deadline::at(time).has_come(s(u32::MAX.into())));
+        assert!(!Deadline::at(Duration::MAX).has_come(Duration::MAX));
     }
 
     #[test]
@@ -127,9 +169,9 @@ mod tests {
     }
 
     #[test]
-    fn deadline_beyond_time_is_the_end_of_time() {
+    fn timer_beyond_the_end_of_time_never_expires() {
         let mut timers = TimerTable::default();
         timers.set(Timer::Connect, s(1), Duration::MAX);
-        assert_eq!(timers.next(), Some(Duration::MAX));
+        assert_eq!((timers.next(), timers.expired(Duration::MAX)), (None, None));
     }
 }

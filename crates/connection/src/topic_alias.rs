@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::num::NonZeroU16;
 
-use quorate_codec::{ReasonCode, Text, TopicName};
+use quorate_codec::{ReasonCode, Text, Thin, TopicName};
 
 use crate::limits::TOPIC_ALIAS_BYTES;
 
@@ -15,12 +15,12 @@ use crate::limits::TOPIC_ALIAS_BYTES;
 #[derive(Debug, Default)]
 pub(crate) struct InboundAliases {
     max: u16,
-    topics: BTreeMap<NonZeroU16, TopicName>,
+    topics: Thin<BTreeMap<NonZeroU16, TopicName>>,
 }
 
 impl InboundAliases {
     pub(crate) fn new(max: u16) -> Self {
-        InboundAliases { max, topics: BTreeMap::new() }
+        InboundAliases { max, topics: Thin::default() }
     }
 
     /// The topic of a PUBLISH, by its name or its alias.
@@ -54,7 +54,7 @@ impl InboundAliases {
 #[derive(Debug, Default)]
 pub(crate) struct OutboundAliases {
     max: u16,
-    aliases: BTreeMap<TopicName, NonZeroU16>,
+    aliases: Thin<BTreeMap<TopicName, NonZeroU16>>,
 }
 
 /// How to name a topic to the client.
@@ -71,7 +71,7 @@ pub(crate) enum Naming {
 impl OutboundAliases {
     /// `max` is the client's Topic Alias Maximum [MQTT-3.1.2-26], [MQTT-3.1.2-27], capped.
     pub(crate) fn new(max: u16) -> Self {
-        OutboundAliases { max, aliases: BTreeMap::new() }
+        OutboundAliases { max, aliases: Thin::default() }
     }
 
     /// How to name a topic. Changes nothing: see `set`.

@@ -3,6 +3,8 @@
 //! Owns: [`Traffic`]. Does not: count bytes of the socket; the shell does.
 //! Invariants: a packet counts when it was decoded, or added to the output; it counts once.
 
+use quorate_codec::Vacant;
+
 /// Counts since they were last taken, see [`crate::Connection::take_traffic`].
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Traffic {
@@ -18,4 +20,21 @@ pub struct Traffic {
     pub publishes_out: u64,
     /// Bytes of their payloads.
     pub publish_bytes_out: u64,
+}
+
+impl Vacant for Traffic {
+    fn vacant<'a>() -> &'a Self {
+        &Traffic {
+            packets_in: 0,
+            packets_out: 0,
+            publishes_in: 0,
+            publish_bytes_in: 0,
+            publishes_out: 0,
+            publish_bytes_out: 0,
+        }
+    }
+
+    fn is_vacant(&self) -> bool {
+        self == Self::vacant()
+    }
 }

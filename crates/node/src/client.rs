@@ -15,8 +15,8 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use quorate_access::{Identity, Mode, Policy, Rights, WallTime};
-use quorate_codec::{Connect, PacketId, ReasonCode, Text};
-pub use quorate_connection::{CloseCause, Ending, PacketRecord, Reading, ThinDeque, Timer, Traffic};
+use quorate_codec::{Connect, PacketId, ReasonCode, Text, Thin, ThinDeque};
+pub use quorate_connection::{CloseCause, Deadline, Ending, PacketRecord, Reading, Timer, Traffic};
 use quorate_connection::{Connection, Event};
 use quorate_state::command::SessionExpiry;
 use quorate_state::control::History;
@@ -175,11 +175,11 @@ pub struct Client {
     revocation: Revocation,
     outgoing: Outgoing,
     /// PUBACKs and PUBCOMPs for the durable session that the node has not been told of yet.
-    acknowledged: Vec<PacketId>,
+    acknowledged: Thin<Vec<PacketId>>,
     /// As `acknowledged`, for deliveries that the gate kept back.
-    declined: Vec<PacketId>,
+    declined: Thin<Vec<PacketId>>,
     /// As `acknowledged`, for PUBRECs.
-    received: Vec<PacketId>,
+    received: Thin<Vec<PacketId>>,
     /// What the node said before a lease covered it, from the first event that makes a promise on, each with the request that it needs.
     withheld: ThinDeque<(RequestNumber, ClientEvent)>,
     /// The request whose grant covers all that was read until now and wants an answer.
@@ -192,11 +192,11 @@ pub struct Client {
     /// The node has more retained messages and waits for a word.
     retained_given: bool,
     /// When to look again whether what waits may go on.
-    retry_at: Option<Duration>,
+    retry_at: Deadline,
     /// Until when the client is not read, because it has published while memory is short.
-    rests_until: Option<Duration>,
+    rests_until: Deadline,
     /// Until when a connection that its client has ended waits for the answers to its publishes.
-    left_until: Option<Duration>,
+    left_until: Deadline,
 }
 
 /// How far the connection has come.
@@ -250,17 +250,17 @@ impl Client {
             subscribing: Subscribing::default(),
             revocation: Revocation::default(),
             outgoing: Outgoing::default(),
-            acknowledged: Vec::new(),
-            declined: Vec::new(),
-            received: Vec::new(),
+            acknowledged: Thin::default(),
+            declined: Thin::default(),
+            received: Thin::default(),
             withheld: ThinDeque::default(),
             needed: RequestNumber::default(),
             needed_told: RequestNumber::default(),
             deferred: None,
             retained_given: false,
-            retry_at: None,
-            rests_until: None,
-            left_until: None,
+            retry_at: Deadline::NEVER,
+            rests_until: Deadline::NEVER,
+            left_until: Deadline::NEVER,
         }
     }
 
@@ -386,7 +386,7 @@ impl Client {
         let waits = |event: &Event| matches!(event, Event::Unsubscribe(_)) && self.unsubscribe_waits();
         self.deferred.as_deref().is_some_and(|event| !waits(event))
             && self.subscribing.waits_until().is_none()
-            && self.left_until.is_none()
+            && self.left_until == Deadline::NEVER
     }
 
     /// When to call [`Client::handle_timeout`] at the latest.
@@ -395,10 +395,8 @@ impl Client {
         let keep_alive = self.connection.poll_timeout();
         let marks = self.subscribing.waits_until();
         let live = self.outgoing.deferred_until();
-        [keep_alive, self.retry_at, self.rests_until, marks, self.left_until, live, self.gate.poll_timeout()]
-            .into_iter()
-            .flatten()
-            .min()
+        let own = self.retry_at.min(self.rests_until).min(self.left_until).time();
+        [keep_alive, own, marks, live, self.gate.poll_timeout()].into_iter().flatten().min()
     }
 
     /// What went through the connection since the last call.
@@ -461,7 +459,7 @@ impl Client {
         self.connection.wants_read()
             && self.deferred.is_none()
             && !self.is_slow()
-            && self.rests_until.is_none()
+            && self.rests_until == Deadline::NEVER
             && !self.gate.rests()
             && !self.publishing.holds()
             && self.publishing.waiting() < PUBLISHES_PENDING_MAX
@@ -661,8 +659,8 @@ impl Client {
     /// than LEFT_WAIT_MAX: many programs send and go, and would send nothing again.
     fn stays_for_answers(&mut self, context: &Context<'_>, out: &mut ClientOutput, now: Duration) -> bool {
         self.settle_publishes(context, out, now);
-        let until = *self.left_until.get_or_insert(now + LEFT_WAIT_MAX);
-        self.connection.takes_answers() && self.publishing.waiting() > 0 && now < until
+        self.left_until = self.left_until.min(Deadline::at(now + LEFT_WAIT_MAX));
+        self.connection.takes_answers() && self.publishing.waiting() > 0 && !self.left_until.has_come(now)
     }
 
     fn next_event(&mut self, out: &mut ClientOutput, now: Duration) -> Option<Event> {
@@ -688,9 +686,10 @@ impl Client {
     /// What every call ends with. Whatever was sent may have ended the connection: its end is obeyed before the call
     /// returns, so that the node hears of it.
     fn finish_call(&mut self, context: &Context<'_>, out: &mut ClientOutput, now: Duration) {
-        self.retry_at = None;
-        self.rests_until =
-            self.rests_until.filter(|until| now < *until && context.pressure != Pressure::None);
+        self.retry_at = Deadline::NEVER;
+        if context.pressure == Pressure::None || self.rests_until.has_come(now) {
+            self.rests_until = Deadline::NEVER;
+        }
         self.revoke_subscriptions(out);
         self.obey_connection(context, out, now);
         if !self.is_over() {
@@ -719,28 +718,28 @@ impl Client {
         let waits_for_lease =
             self.fenced(context, now) && (!self.withheld.is_empty() || self.publishing.waits_for_lease());
         if self.subscribing.index_more(out) || self.has_work() {
-            self.retry_at = Some(now);
+            self.retry_at = Deadline::at(now);
         } else if waits_for_lease
             || ((self.outgoing.waits_for_output() || self.outgoing.is_deferring() || self.retained_given)
                 && self.is_stalled())
         {
-            self.retry_at = Some(now + RETRY_AFTER);
+            self.retry_at = Deadline::at(now + RETRY_AFTER);
         } else if self.publishing.holds() {
-            self.retry_at = Some(now + ROOM_RETRY_AFTER);
+            self.retry_at = Deadline::at(now + ROOM_RETRY_AFTER);
         }
     }
 
     fn report_acknowledged(&mut self, out: &mut ClientOutput) {
         if !self.received.is_empty() {
-            let packet_ids = std::mem::take(&mut self.received);
+            let packet_ids = self.received.take_all();
             out.requests.push(ClientRequest::Received { packet_ids });
         }
         if !self.acknowledged.is_empty() {
-            let packet_ids = std::mem::take(&mut self.acknowledged);
+            let packet_ids = self.acknowledged.take_all();
             out.requests.push(ClientRequest::Acknowledged { packet_ids });
         }
         if !self.declined.is_empty() {
-            let packet_ids = std::mem::take(&mut self.declined);
+            let packet_ids = self.declined.take_all();
             out.requests.push(ClientRequest::Declined { packet_ids });
         }
     }

@@ -13,7 +13,7 @@ use crate::effect::{Deliver, DropReason, Effect};
 use crate::expiry::Expires;
 use crate::flow::FlowKind;
 use crate::ids::{Owner, Timestamp};
-use crate::inflight::InflightMessage;
+use crate::inflight::{Inflight, InflightMessage};
 use crate::joined_shares::{Origin, ShareNews};
 use crate::limits::{
     BRIDGE_WINDOW_MAX, DEFERRED_MESSAGES_MAX, INFLIGHT_MESSAGES_MAX, PREFETCH_MAX, PUBLISHER_WINDOW_MAX,
@@ -167,7 +167,7 @@ impl Delivery<'_> {
         let Some(owner) = session.owner() else { return };
         let window = self.window(session);
         while session.inflight.has_room(window) {
-            if let Some(message) = session.inflight.send_held() {
+            if let Some(message) = session.inflight.allocated().and_then(Inflight::send_held) {
                 marks.mark(session, dirty::DELIVERY);
                 self.deliver(session, owner, &message);
             } else if let Some(queued) = self.pop(session, marks) {
@@ -331,7 +331,7 @@ impl Delivery<'_> {
 
     fn pop(&mut self, session: &mut Session, marks: &mut DirtySessions) -> Option<Queued> {
         loop {
-            let queued = session.queue.pop()?;
+            let queued = session.queue.allocated()?.pop()?;
             self.totals.queued_messages -= 1;
             self.totals.queued_bytes -= u64::from(queued.message.bytes);
             marks.mark(session, dirty::QUEUE | dirty::DELIVERY);

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use bytes::{BufMut, BytesMut};
+use quorate_codec::Thin;
 
 use crate::limits::{IDENTIFIER_SETS_KEPT, IDENTIFIER_SETS_MAX};
 use crate::wire::{DecodeError, Reader, put_count};
@@ -15,8 +16,8 @@ use crate::wire::{DecodeError, Reader, put_count};
 #[derive(Clone, PartialEq, Default, Debug)]
 pub(crate) struct IdentifierSets {
     /// Set `n` is at place `n - 1`; an empty place is free.
-    places: Vec<Place>,
-    numbers: BTreeMap<Box<[u32]>, u16>,
+    places: Thin<Vec<Place>>,
+    numbers: Thin<BTreeMap<Box<[u32]>, u16>>,
 }
 
 #[derive(Clone, PartialEq, Default, Debug)]
@@ -62,7 +63,7 @@ impl IdentifierSets {
     }
 
     fn drop_unused(&mut self) {
-        for place in &mut self.places {
+        for place in self.places.iter_mut() {
             if place.references == 0 && !place.set.is_empty() {
                 self.numbers.remove(&place.set);
                 place.set = Box::default();
@@ -92,13 +93,13 @@ impl IdentifierSets {
     }
 
     fn place_mut(&mut self, number: u16) -> Option<&mut Place> {
-        self.places.get_mut(usize::from(number.checked_sub(1)?))
+        self.places.allocated()?.get_mut(usize::from(number.checked_sub(1)?))
     }
 
     /// The sets without their counts: those are counted again from the messages.
     pub(crate) fn encode(&self, out: &mut BytesMut) {
         put_count(out, self.places.len());
-        for place in &self.places {
+        for place in self.places.iter() {
             put_count(out, place.set.len());
             for identifier in &place.set {
                 out.put_u32_le(*identifier);

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{BufMut, BytesMut};
-use quorate_codec::PacketId;
+use quorate_codec::{PacketId, Vacant};
 
 use crate::ids::{GroupId, StreamSeq};
 use crate::wire::{DecodeError, Reader, put_count};
@@ -19,6 +19,16 @@ pub(crate) struct Inbound {
     in_use: BTreeSet<PacketId>,
     /// Of messages that are to be retained: the position in the outbox to the partition of the topic.
     retained: BTreeMap<PacketId, (GroupId, StreamSeq)>,
+}
+
+impl Vacant for Inbound {
+    fn vacant<'a>() -> &'a Self {
+        const { &Self { in_use: BTreeSet::new(), retained: BTreeMap::new() } }
+    }
+
+    fn is_vacant(&self) -> bool {
+        self == Self::vacant()
+    }
 }
 
 impl Inbound {

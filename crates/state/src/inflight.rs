@@ -11,7 +11,7 @@
 use std::collections::VecDeque;
 
 use bytes::{BufMut, BytesMut};
-use quorate_codec::{PacketId, QoS};
+use quorate_codec::{PacketId, QoS, Vacant};
 
 use crate::ids::DeliverySeq;
 use crate::limits::INFLIGHT_BYTES_MAX;
@@ -58,7 +58,17 @@ pub(crate) struct Inflight {
 
 impl Default for Inflight {
     fn default() -> Self {
-        Self { messages: VecDeque::new(), next_cursor: 0, next_seq: 1, held: 0, sent_bytes: 0 }
+        Self::vacant().clone()
+    }
+}
+
+impl Vacant for Inflight {
+    fn vacant<'a>() -> &'a Self {
+        const { &Self { messages: VecDeque::new(), next_cursor: 0, next_seq: 1, held: 0, sent_bytes: 0 } }
+    }
+
+    fn is_vacant(&self) -> bool {
+        self == Self::vacant()
     }
 }
 
@@ -170,6 +180,10 @@ impl Inflight {
     pub(crate) fn acknowledge(&mut self, packet_id: PacketId) -> Option<Queued> {
         let place = self.find(packet_id)?;
         let message = self.messages.remove(place)?;
+        if self.messages.is_empty() {
+            // Otherwise every replica would keep room for the largest burst that the session has had.
+            self.messages = VecDeque::new();
+        }
         if message.seq == 0 {
             self.held -= 1;
         } else {
@@ -378,6 +392,15 @@ mod tests {
         assert!(inflight.acknowledge(id(4)).is_some());
         assert_eq!(inflight.sent(), 1);
         inflight.check();
+    }
+
+    #[test]
+    fn room_of_a_burst_is_freed_and_packet_identifiers_continue() {
+        let mut inflight = Inflight::default();
+        let sent: Vec<_> = (0..100).map(|number| inflight.send_new(queued(number)).packet_id()).collect();
+        assert!(sent.into_iter().all(|packet_id| inflight.acknowledge(packet_id).is_some()));
+        assert_eq!((inflight.messages.capacity(), inflight.is_vacant()), (0, false));
+        assert_eq!(inflight.send_new(queued(0)).packet_id(), id(101));
     }
 
     #[test]

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use quorate_codec::TopicFilter;
+use quorate_codec::{TopicFilter, Vacant};
 
 use crate::ids::{GroupId, LogIndex, MessageRef, ShareId, ShareVersion};
 use crate::queue::Queued;
@@ -41,6 +41,16 @@ pub(crate) struct JoinedShares {
     pub(crate) version: ShareVersion,
     groups: BTreeMap<(GroupId, ShareId), TopicFilter>,
     origins: BTreeMap<(LogIndex, u32), Origin>,
+}
+
+impl Vacant for JoinedShares {
+    fn vacant<'a>() -> &'a Self {
+        const { &Self { version: ShareVersion(0), groups: BTreeMap::new(), origins: BTreeMap::new() } }
+    }
+
+    fn is_vacant(&self) -> bool {
+        self == Self::vacant()
+    }
 }
 
 impl JoinedShares {

@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use quorate_codec::QoS;
+use quorate_codec::{QoS, Vacant};
 
 use crate::expiry::Expires;
 use crate::ids::{LogIndex, MessageRef};
@@ -146,6 +146,17 @@ impl PartialEq for Queue {
     }
 }
 
+impl Vacant for Queue {
+    fn vacant<'a>() -> &'a Self {
+        const { &Self { blocks: VecDeque::new(), head: 0, tail: 0, bytes: 0, stored: 0..0, stored_to: 0 } }
+    }
+
+    fn is_vacant(&self) -> bool {
+        // A drained queue still has its positions.
+        self.tail == 0
+    }
+}
+
 impl Queue {
     pub(crate) fn len(&self) -> u64 {
         self.tail - self.head
@@ -188,7 +199,7 @@ impl Queue {
         self.bytes -= u64::from(queued.message.bytes);
         if self.head == self.tail {
             // The next message begins a new block, so that a drained session keeps no memory.
-            self.blocks.clear();
+            self.blocks = VecDeque::new();
             self.tail = self.tail.next_multiple_of(QUEUE_BLOCK_MESSAGES);
             self.head = self.tail;
         } else if self.head.is_multiple_of(QUEUE_BLOCK_MESSAGES) {

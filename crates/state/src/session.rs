@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use quorate_codec::Text;
+use quorate_codec::{Text, Thin};
 
 use crate::command::{Identity, SessionExpiry, SubscribeFilter};
 use crate::deferred::Deferred;
@@ -70,12 +70,12 @@ pub(crate) struct Session {
     pub(crate) flow: Option<Box<Flow>>,
     pub(crate) subscriptions: Subscriptions,
     pub(crate) identifiers: IdentifierSets,
-    pub(crate) inflight: Inflight,
-    pub(crate) inbound: Inbound,
+    pub(crate) inflight: Thin<Inflight>,
+    pub(crate) inbound: Thin<Inbound>,
     /// Of the connection that holds it, or held it last.
     pub(crate) will: Option<HeldWill>,
-    pub(crate) joined_shares: JoinedShares,
-    pub(crate) queue: Queue,
+    pub(crate) joined_shares: Thin<JoinedShares>,
+    pub(crate) queue: Thin<Queue>,
     /// Set while retained messages enter the queue: live ones wait here.
     pub(crate) deferred: Option<Box<Deferred>>,
     pub(crate) drops: Drops,
@@ -83,6 +83,8 @@ pub(crate) struct Session {
     /// The checkpoint has records of it.
     pub(crate) stored: bool,
 }
+
+const _: () = assert!(size_of::<Session>() <= 320, "the allocator's next class has 384 bytes");
 
 impl Session {
     pub(crate) fn owner(&self) -> Option<Owner> {
@@ -240,11 +242,11 @@ impl Session {
             flow: None,
             subscriptions: Subscriptions::default(),
             identifiers: IdentifierSets::default(),
-            inflight: Inflight::default(),
-            inbound: Inbound::default(),
+            inflight: Thin::default(),
+            inbound: Thin::default(),
             will: None,
-            joined_shares: JoinedShares::default(),
-            queue: Queue::default(),
+            joined_shares: Thin::default(),
+            queue: Thin::default(),
             deferred: None,
             drops: Drops::default(),
             dirty: 0,

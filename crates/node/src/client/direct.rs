@@ -13,8 +13,8 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_codec::{PacketId, PublishQoS, QoS};
-use quorate_connection::{Delivery, NotSent, PacketIdMap, ThinDeque};
+use quorate_codec::{PacketId, PublishQoS, QoS, Thin, ThinDeque};
+use quorate_connection::{Delivery, NotSent, PacketIdMap};
 use quorate_state::Message;
 use quorate_state::effect::DropReason;
 
@@ -95,6 +95,7 @@ impl Outgoing {
     /// Gives back the room that queued, prefetched and inflight messages had.
     pub(super) fn release_buffers(&mut self) {
         self.packet_ids.in_use.release_buffer();
+        self.packet_ids.of_partition.release_buffer();
         self.queue.release_buffer();
         self.waiting.release_buffer();
     }
@@ -433,7 +434,7 @@ struct PacketIds {
     last: u16,
     in_use: PacketIdMap<Holder>,
     /// From the partition's identifiers to those in use.
-    of_partition: BTreeMap<PacketId, PacketId>,
+    of_partition: Thin<BTreeMap<PacketId, PacketId>>,
 }
 
 impl PacketIds {

@@ -20,9 +20,9 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use quorate_access::DeniedV3;
 use quorate_codec::{
-    PacketId, ProtocolVersion, Publish, PublishProperties, QoS, ReasonCode, Text, TopicName,
+    PacketId, ProtocolVersion, Publish, PublishProperties, QoS, ReasonCode, Text, ThinDeque, TopicName,
 };
-use quorate_connection::{Connection, PublishToken, ThinDeque};
+use quorate_connection::{Connection, Deadline, PublishToken};
 use quorate_state::effect::DropReason;
 use quorate_state::{Command, GroupId, Message, PublishTarget};
 
@@ -159,6 +159,11 @@ impl Publishing {
         earlier.any(|publish| publish.outstanding > 0) || (*resets && self.releasing > later.count())
     }
 
+    /// Whether every publish that was routed has its answer.
+    fn is_settled(&self) -> bool {
+        self.pending.is_empty() && self.answers.is_empty()
+    }
+
     fn next_number(&mut self) -> PublishNumber {
         self.last += 1;
         self.last
@@ -177,7 +182,7 @@ impl Client {
         now: Duration,
     ) {
         if context.pressure != Pressure::None {
-            self.rests_until = Some(now + PRESSED_PAUSE);
+            self.rests_until = Deadline::at(now + PRESSED_PAUSE);
         }
         if token.is_none() {
             // QoS 0 is never sent again, so its identifier only has to go.
@@ -546,6 +551,17 @@ impl Client {
                 None,
             ) => {
                 let targets = self.commands(&message, &route);
+                if targets.is_empty()
+                    && refusal.is_none()
+                    && self.publishing.is_settled()
+                    && context.lease_requests.cover(needed)
+                {
+                    // It waits for no partition, no lease and no earlier publish, so it skips their queues.
+                    let direct =
+                        route.has_direct(message.qos).then(|| (route, Arc::new(DirectMessage { message })));
+                    let ack = Ack::HandedOver(self.hand_over(direct.as_ref(), out));
+                    return acknowledge(&mut self.connection, number, token, &ack, reason, None);
+                }
                 let outstanding = targets.len();
                 if !targets.is_empty() {
                     out.requests.push(ClientRequest::Publish { number, targets });

@@ -13,8 +13,7 @@
 use core::time::Duration;
 use std::collections::BTreeSet;
 
-use quorate_codec::{PacketId, QoS, ReasonCode, Subscribe, TopicFilter, Unsubscribe};
-use quorate_connection::ThinDeque;
+use quorate_codec::{PacketId, QoS, ReasonCode, Subscribe, Thin, ThinDeque, TopicFilter, Unsubscribe};
 use quorate_state::SubscriptionList;
 use quorate_state::command::SubscribeFilter;
 
@@ -42,7 +41,7 @@ pub(super) struct Subscribing {
     /// Number of the marks that were asked for last; 0 when none were.
     last_mark: u64,
     /// Acknowledged just now, and the current values of read-only topics are due.
-    pub(super) system: Vec<SubscribeFilter>,
+    pub(super) system: Thin<Vec<SubscribeFilter>>,
 }
 
 /// Whether what other nodes forwarded before a SUBSCRIBE has come.

@@ -32,7 +32,7 @@ impl Client {
         out: &mut ClientOutput,
         now: Duration,
     ) {
-        for SubscribeFilter { filter, identifier, .. } in std::mem::take(&mut self.subscribing.system) {
+        for SubscribeFilter { filter, identifier, .. } in self.subscribing.system.take_all() {
             for value in context.system.matching(&filter) {
                 self.deliver_retained(QoS::AtMostOnce, identifier, None, value.message.clone(), out, now);
             }

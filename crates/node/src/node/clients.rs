@@ -8,7 +8,8 @@
 use core::time::Duration;
 use std::sync::Arc;
 
-use quorate_codec::{PacketId, ReasonCode, RetainHandling, TopicFilter};
+use quorate_codec::{PacketId, ReasonCode, RetainHandling, Thin, TopicFilter};
+use quorate_connection::Deadline;
 use quorate_state::command::{Command, SessionExpiry, SubscribeFilter};
 use quorate_state::control::PREFETCH_LEVEL;
 use quorate_state::hash::{client_hash, partition_of_client};
@@ -255,8 +256,8 @@ impl Node {
             pending: None,
             open: false,
             next_delivery: DeliverySeq(1),
-            resync_asked_at: None,
-            early: Vec::new(),
+            resync_again_at: Deadline::at(Duration::ZERO),
+            early: Thin::default(),
             filters: Default::default(),
             receive_max,
             inflight: 0,
@@ -492,7 +493,7 @@ impl Node {
         let Some(connection) = self.connections.all.get_mut(&conn) else { return };
         let Some(held) = connection.held.clone() else { return };
         connection.open = true;
-        let early = std::mem::take(&mut connection.early);
+        let early = connection.early.take_all();
         let (group, lineage) = (connection.group, connection.lineage.take());
         let of_flow = subscriptions.iter().take_while(|_| connection.is_flow);
         let seeds: Vec<SubscribeFilter> =
@@ -530,7 +531,7 @@ impl Node {
     }
 
     fn closed(&mut self, conn: ConnId, expiry: Option<SessionExpiry>, end: End) {
-        let Some(connection) = self.connections.all.remove(&conn) else { return };
+        let Some(mut connection) = self.connections.all.remove(&conn) else { return };
         if let Some(held) = &connection.held {
             // Who never got a CONNACK did not have the connection that a will is for, and is likely to try again.
             let end = if connection.open || end == End::Normal { end } else { End::ByCluster };
@@ -539,7 +540,7 @@ impl Node {
         } else {
             self.client(conn, ClientEvent::Ended);
         }
-        self.leave_local_routes(conn, connection.client, connection.filters);
+        self.leave_local_routes(conn, connection.client, connection.filters.take_all());
         self.retained.connection_closed(conn);
         self.connections.subscribes.connection_closed(conn);
         if let Some(pending) = &connection.pending {

@@ -10,7 +10,8 @@ use core::time::Duration;
 use std::collections::HashMap; // lookup only
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_codec::{PacketId, ReasonCode, TopicFilter};
+use quorate_codec::{PacketId, ReasonCode, Thin, TopicFilter};
+use quorate_connection::Deadline;
 use quorate_state::command::{RouteTarget, SessionExpiry, SubscribeFilter};
 use quorate_state::limits::{INFLIGHT_BYTES_MAX, PREFETCH_MAX};
 use quorate_state::{
@@ -68,13 +69,13 @@ pub(super) struct Connection {
     pub(super) pending: Option<Box<Pending>>,
     pub(super) open: bool,
     pub(super) next_delivery: DeliverySeq,
-    /// When a gap was last reported to the leader: not again before `RESYNC_EVERY`, for the gap may be one that the
+    /// When a gap may be reported to the leader: `RESYNC_EVERY` after the last report, for the gap may be one that the
     /// leader cannot fill at once.
-    pub(super) resync_asked_at: Option<Duration>,
+    pub(super) resync_again_at: Deadline,
     /// Deliveries that came before CONNACK may be sent; at most an inflight window.
-    pub(super) early: Vec<SessionDelivery>,
+    pub(super) early: Thin<Vec<SessionDelivery>>,
     /// Each with what it makes this node a target of.
-    pub(super) filters: BTreeMap<TopicFilter, RouteTarget>,
+    pub(super) filters: Thin<BTreeMap<TopicFilter, RouteTarget>>,
     /// Messages of QoS 1 and 2 that the client takes without acknowledging.
     pub(super) receive_max: u16,
     /// Deliveries whose acknowledgements its partition is not known to have applied.
@@ -93,6 +94,8 @@ pub(super) struct Connection {
     /// Told to close; nothing more is sent to it.
     pub(super) closing: bool,
 }
+
+const _: () = assert!(size_of::<Connection>() <= 128, "the allocator's next class has 160 bytes");
 
 impl Connection {
     /// A message of its partition goes to the client.

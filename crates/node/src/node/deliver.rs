@@ -12,6 +12,7 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 
 use quorate_codec::ReasonCode;
+use quorate_connection::Deadline;
 use quorate_state::effect::Deliver;
 use quorate_state::partition::Partition;
 use quorate_state::site::Origin;
@@ -133,11 +134,10 @@ impl Node {
                 continue;
             }
             if delivery.seq > connection.next_delivery {
-                let asked = connection.resync_asked_at;
-                if asked.is_some_and(|at| now.saturating_sub(at) < RESYNC_EVERY) {
+                if !connection.resync_again_at.has_come(now) {
                     continue;
                 }
-                connection.resync_asked_at = Some(now);
+                connection.resync_again_at = Deadline::at(now + RESYNC_EVERY);
                 let resync = PeerMessage::Resync { group, session, from: connection.next_delivery };
                 self.send(from, resync);
                 continue;

@@ -74,6 +74,7 @@ impl Node {
         if let Some(connection) = self.connections.all.get_mut(&conn) {
             connection.reports_at_once |= filters.keys().any(TopicFilter::is_shared);
             connection.filters.append(&mut filters);
+            connection.filters.release_buffer();
         }
         self.send_routes();
     }

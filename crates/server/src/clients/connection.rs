@@ -8,23 +8,26 @@
 //! Limits: `CLIENT_OUTPUT_BYTES_MAX` of unsent output stops the reading and the taking of direct deliveries;
 //! `CLIENT_TURN_BYTES` moved without giving way; a packet above `LARGE_PACKET_BYTES` is read when there is room for all of it.
 
+use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use futures_util::future::OptionFuture;
+use futures_util::FutureExt;
 use quorate_access::Identity;
-use quorate_codec::{ReasonCode, announced_len};
+use quorate_codec::{ReasonCode, ThinDeque, announced_len};
 use quorate_config::PrincipalSource;
 use quorate_node::client::{
-    Attempt, Client, ClientConfig, CloseCause, Pressure, Principal, Reading, ThinDeque, Timer, Verdict,
+    Attempt, Client, ClientConfig, CloseCause, Pressure, Principal, Reading, Timer, Verdict,
 };
 use quorate_node::edge::{ClientEvent, ClientOutput, ClientRequest, DirectDelivery};
 use quorate_state::effect::DropReason;
+use tokio::task::coop::cooperative;
 use tokio::time::{Instant, Sleep, timeout};
 
 use crate::access::logins::per_user::Seat;
@@ -83,15 +86,16 @@ pub fn serve(
     arrival: Box<Arrival>,
     place: Option<Place>,
     figures: Arc<ListenerFigures>,
-) -> impl Future<Output = ()> {
+) -> Pin<Box<impl Future<Output = ()>>> {
     // An `async fn` would keep room for its arguments.
     let mut task = ConnectionTask::open(shared, config, transport, arrival, figures);
-    async move {
+    // tokio aligns a task to 128 bytes, for which the allocator would add as much again to one of this size.
+    Box::pin(async move {
         let ended = task.run().await;
         // In a box, or every connection would have room for this future.
         Box::pin(task.close(ended)).await;
         drop((task, place));
-    }
+    })
 }
 
 /// Whether a denial can be what ended a connection in this way.
@@ -138,6 +142,15 @@ impl Output {
     }
 }
 
+/// What has ended the wait of a connection.
+enum Woken {
+    /// Its mailbox has something, or there is room for its large packet.
+    News,
+    Verdict(Box<Verdict>),
+    Socket(io::Result<Progress>),
+    Timer,
+}
+
 struct ConnectionTask {
     shared: Arc<ClientContext>,
     mailbox: Arc<Mailbox>,
@@ -154,7 +167,7 @@ struct ConnectionTask {
     moved: usize,
     figures: Arc<ListenerFigures>,
     /// When the connection has to go, and why.
-    departs: Option<(Duration, DepartureCause)>,
+    departs: Option<Box<(Duration, DepartureCause)>>,
     /// The CONNECT was accepted.
     accepted: bool,
     /// Where the client comes from.
@@ -168,8 +181,6 @@ struct ConnectionTask {
     watched: Watched,
     /// Spans, when something is traced at all.
     trace: Option<Box<ConnectionTrace>>,
-    /// When bytes were last taken in, for the spans.
-    read_at: Duration,
     /// Room for a large packet.
     reserved: Reserved,
     login: LoginSteps,
@@ -219,7 +230,6 @@ impl ConnectionTask {
             publishes: PublishTimes::default(),
             watched: Watched::default(),
             trace: shared.telemetry.as_ref().map(|to| ConnectionTrace::new(to.clone(), owner, accepted_at)),
-            read_at: accepted_at,
             reserved: Reserved::default(),
             login: LoginSteps::default(),
             seat: None,
@@ -304,31 +314,46 @@ impl ConnectionTask {
                 self.progressed(Err(io::Error::other(refusal.to_string())));
                 continue;
             }
-            let lacks = if self.pass().is_some() { None } else { self.reserved.lacks(&self.input) };
-            self.reserved.allocate(&mut self.input);
-            let read = self.declare_reading(lacks.is_some());
-            self.arm(sleep.as_mut());
-            tokio::select! {
-                biased;
-                () = self.mailbox.arrived() => (),
-                verdict = poll_fn(|context| self.login.poll_verdict(context)) => self.handle_verdict(*verdict),
-                // In a box, or every connection would have room for this future.
-                Some(()) = OptionFuture::from(lacks.map(|bytes| {
-                    Box::pin(self.shared.large_packets.reserve(bytes, &mut self.reserved))
-                })) => (),
-                progress = self.transport.turn(read, &mut self.input, self.client.output()) => {
-                    self.progressed(progress);
-                }
-                () = sleep.as_mut() => self.timer_fired(),
+            match self.wait(sleep.as_mut()).await {
+                Woken::News => (),
+                Woken::Verdict(verdict) => self.handle_verdict(*verdict),
+                Woken::Socket(progress) => self.progressed(progress),
+                Woken::Timer => self.timer_fired(),
             }
         }
+    }
+
+    /// Waits for the first thing that needs a turn. An idle connection stays here, and `select!` would take twice the room.
+    fn wait(&mut self, mut sleep: Pin<&mut Sleep>) -> impl Future<Output = Woken> {
+        let lacks = if self.pass().is_some() { None } else { self.reserved.lacks(&self.input) };
+        self.reserved.allocate(&mut self.input);
+        let read = self.declare_reading(lacks.is_some());
+        self.arm(sleep.as_mut());
+        let (mailbox, login) = (&self.mailbox, &mut self.login);
+        let mut room =
+            lacks.map(|bytes| Box::pin(self.shared.large_packets.reserve(bytes, &mut self.reserved)));
+        let mut socket = self.transport.turn(read, &mut self.input, self.client.output());
+        // News that never ends must not keep the thread from other tasks.
+        cooperative(poll_fn(move |context| {
+            if mailbox.poll_arrival(context).is_ready() {
+                Poll::Ready(Woken::News)
+            } else if let Poll::Ready(verdict) = login.poll_verdict(context) {
+                Poll::Ready(Woken::Verdict(verdict))
+            } else if room.as_mut().is_some_and(|room| room.poll_unpin(context).is_ready()) {
+                Poll::Ready(Woken::News)
+            } else if let Poll::Ready(progress) = socket.poll_unpin(context) {
+                Poll::Ready(Woken::Socket(progress))
+            } else {
+                sleep.poll_unpin(context).map(|()| Woken::Timer)
+            }
+        }))
     }
 
     /// Looks whether the connection may stay.
     fn heed_departure(&mut self) {
         let departure = *self.shared.drain.departure.borrow();
         let conn = self.client.owner().conn;
-        self.departs = departure.moment(conn);
+        self.departs = departure.moment(conn).map(Box::new);
         let must_go = departure.is_on() || self.shared.drain.is_passive();
         let server = must_go.then(|| self.shared.drain.server_reference(&self.figures.name, conn));
         self.client.refer_to(server.flatten());
@@ -504,7 +529,7 @@ impl ConnectionTask {
             }
         }
         if self.waiting.is_empty() {
-            self.waiting = self.mailbox.take_direct().into();
+            self.waiting = VecDeque::from(self.mailbox.take_direct()).into();
         }
         if self.waiting.is_empty() {
             return;
@@ -585,9 +610,11 @@ impl ConnectionTask {
             return;
         }
         let (client, out, input) = (&mut self.client, self.out.get(), &mut self.input);
-        let read_at = &mut self.read_at;
+        let trace = &mut self.trace;
         self.shared.with_context(|context, now| {
-            *read_at = now;
+            if let Some(trace) = trace {
+                trace.read(now);
+            }
             client.handle_bytes(input, context, out, now);
         });
     }
@@ -681,7 +708,7 @@ impl ConnectionTask {
             self.watched.hand_over(self.client.take_observed());
         }
         if let Some(trace) = &mut self.trace {
-            trace.leaving(self.out.get(), self.read_at, self.shared.clock.now());
+            trace.leaving(self.out.get(), self.shared.clock.now());
         }
         self.shared.carry_out(conn, self.out.get()).await;
     }
@@ -698,7 +725,10 @@ impl ConnectionTask {
     }
 
     fn timer_fired(&mut self) {
-        if let Some((_, cause)) = self.departs.take_if(|(at, _)| self.shared.clock.now() >= *at) {
+        if let Some(&(at, cause)) = self.departs.as_deref()
+            && self.shared.clock.now() >= at
+        {
+            self.departs = None;
             self.handle_event(ClientEvent::Close(cause.reason()));
         }
         let due = self.client.poll_timeout().is_some_and(|time| self.shared.clock.now() >= time);
@@ -711,7 +741,7 @@ impl ConnectionTask {
     /// Sets the timer when it would come too late, or has come. One that comes early is set again then: cheaper than
     /// moving it with every packet.
     fn arm(&self, sleep: Pin<&mut Sleep>) {
-        let departs = self.departs.map(|(at, _)| at);
+        let departs = self.departs.as_deref().map(|(at, _)| *at);
         let wanted = match self.client.poll_timeout().into_iter().chain(departs).min() {
             Some(time) => Instant::from_std(self.shared.clock.instant(time)).max(Instant::now() + NEAR),
             None if sleep.is_elapsed() => Instant::now() + FAR,
@@ -746,7 +776,7 @@ impl ConnectionTask {
     /// Waits until the session's partition has applied what the client asked for before its DISCONNECT.
     async fn session_ended(&mut self) {
         while !self.mailbox.take_events().iter().any(|event| matches!(event, ClientEvent::Ended)) {
-            self.mailbox.arrived().await;
+            poll_fn(|context| self.mailbox.poll_arrival(context)).await;
         }
     }
 }
@@ -768,14 +798,14 @@ fn takes_direct(client: &mut Client) -> bool {
 mod tests {
     use super::*;
 
-    /// With tokio's header and 128 bytes for its alignment, the task then fits in the allocator's class of 2,048 bytes. The next one has 2,560.
+    /// From 1,280 bytes on it would take 1,536. See: docs/decisions/0073-small-connections.md.
     #[test]
     fn task_of_a_connection_stays_small() {
-        fn size<A, B, C, D, E, F, Task>(_: impl Fn(A, B, C, D, E, F) -> Task) -> usize {
+        fn size<A, B, C, D, E, F, Task>(_: impl Fn(A, B, C, D, E, F) -> Pin<Box<Task>>) -> usize {
             size_of::<Task>()
         }
         assert!(
-            size(serve) <= 1808,
+            size(serve) < 1280,
             "{} bytes, {} of them its state",
             size(serve),
             size_of::<ConnectionTask>()

@@ -25,7 +25,7 @@ pub struct LargePackets {
 
 /// The room that one connection has; none at first.
 #[derive(Default)]
-pub struct Reserved(Option<(usize, OwnedSemaphorePermit)>);
+pub struct Reserved(Option<Box<(usize, OwnedSemaphorePermit)>>);
 
 impl LargePackets {
     /// Room for so many bytes.
@@ -40,7 +40,7 @@ impl LargePackets {
         let units = (bytes / UNIT_BYTES).clamp(1, self.units_max);
         let permits = self.free.clone().acquire_many_owned(u32::try_from(units).unwrap_or(u32::MAX));
         // The semaphore is never closed.
-        reserved.0 = permits.await.ok().map(|permits| (bytes, permits));
+        reserved.0 = permits.await.ok().map(|permits| Box::new((bytes, permits)));
     }
 }
 
@@ -49,7 +49,7 @@ impl Reserved {
     /// given back.
     pub fn lacks(&mut self, input: &[u8]) -> Option<usize> {
         let packet = announced_len(input).filter(|bytes| *bytes > LARGE_PACKET_BYTES);
-        let has = self.0.as_ref().map(|(bytes, _)| *bytes);
+        let has = self.0.as_deref().map(|(bytes, _)| *bytes);
         if has.is_some() && has != packet {
             self.0 = None;
         }
@@ -58,7 +58,7 @@ impl Reserved {
 
     /// Grows `input` to the reserved size, and a last read beyond it. Growing with each read would copy the packet twice.
     pub fn allocate(&self, input: &mut BytesMut) {
-        let Some((bytes, _)) = &self.0 else { return };
+        let Some((bytes, _)) = self.0.as_deref() else { return };
         let additional = (bytes + CLIENT_READ_BYTES).saturating_sub(input.len());
         if !input.try_reclaim(additional) {
             read_buffer::replace(input, additional);

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use quorate_node::client::ThinDeque;
+use quorate_codec::ThinDeque;
 use quorate_node::edge::{ClientRequest, PublishNumber};
 
 use crate::limits::PUBLISHES_TIMED_MAX;

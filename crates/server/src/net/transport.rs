@@ -10,6 +10,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
 use bytes::{Buf, BytesMut};
+use futures_util::future::Either::{Left, Right};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio_rustls::server::TlsStream;
 
@@ -46,18 +47,22 @@ thread_local! {
 impl Transport {
     /// Waits until something was read (about `read` bytes at once, nothing for 0) or written (only if `output` has something), the stream
     /// ended, or [`Transport::outgrows`] came true.
-    pub async fn turn(
+    pub fn turn(
         &mut self,
         read: usize,
         input: &mut BytesMut,
         output: &mut BytesMut,
-    ) -> io::Result<Progress> {
+    ) -> impl Future<Output = io::Result<Progress>> + Unpin {
         match self {
-            Transport::Plain(socket) => poll_fn(|cx| poll_plain(socket, cx, read, input, output)).await,
-            Transport::Tls(tls) => poll_fn(|cx| tls.poll_turn(cx, read, input, output)).await,
-            Transport::WebSocket(socket) => poll_fn(|cx| socket.poll_turn(cx, read, input, output)).await,
+            Transport::Plain(socket) => {
+                Left(Left(poll_fn(move |cx| poll_plain(socket, cx, read, input, output))))
+            }
+            Transport::Tls(tls) => Left(Right(poll_fn(move |cx| tls.poll_turn(cx, read, input, output)))),
+            Transport::WebSocket(socket) => {
+                Right(Left(poll_fn(move |cx| socket.poll_turn(cx, read, input, output))))
+            }
             // In a box, or every connection would have room for this future.
-            Transport::Pipe(pipe) => Box::pin(pipe.turn(read, input, output)).await,
+            Transport::Pipe(pipe) => Right(Right(Box::pin(pipe.turn(read, input, output)))),
         }
     }
 

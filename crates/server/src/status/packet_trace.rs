@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use data_encoding::HEXLOWER;
 use parking_lot::Mutex;
 use quorate_api::{Direction, TracedPacket};
-use quorate_codec::{PacketType, TopicFilter};
+use quorate_codec::{PacketType, Thin, TopicFilter};
 use quorate_node::client::PacketRecord;
 use tokio::sync::mpsc;
 
@@ -190,7 +190,7 @@ pub struct Watched {
     /// Who the client is, once it has said so.
     client_id: Option<Box<str>>,
     generation: u64,
-    traces: Vec<Arc<Trace>>,
+    traces: Thin<Vec<Arc<Trace>>>,
 }
 
 impl Watched {
@@ -212,7 +212,7 @@ impl Watched {
     }
 
     fn choose(&mut self, traces: &PacketTraces) -> Option<usize> {
-        self.traces = traces.of_client(self.client_id.as_deref());
+        self.traces = traces.of_client(self.client_id.as_deref()).into();
         self.traces.iter().map(|trace| trace.payload_bytes_max).max()
     }
 

@@ -10,13 +10,14 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{Mutex, MutexGuard, RwLock};
+use quorate_node::client::Deadline;
 use quorate_node::edge::{ClientEvent, DirectDelivery};
 use quorate_node::limits::QUEUED_COPY_BYTES_MAX;
 use quorate_state::ConnId;
-use tokio::sync::Notify;
 
 use crate::limits::{
     MAILBOX_DIRECT_BYTES_MAX, MAILBOX_DIRECT_MESSAGES_MAX, MAILBOX_PRESSED_BYTES, MAILBOX_UNCOPIED_MAX,
@@ -27,7 +28,8 @@ use crate::limits::{
 #[derive(Default)]
 pub struct Mailbox {
     content: Mutex<Content>,
-    arrived: Notify,
+    /// Something has arrived since its connection last looked. Used only under the lock; inside, it would cost a word.
+    has_news: AtomicBool,
     /// Its connection is to check whether it may stay.
     nudged: AtomicBool,
     /// When its connection last took in direct deliveries, in milliseconds since the start of the process.
@@ -91,15 +93,18 @@ struct Content {
     direct: Vec<DirectDelivery>,
     direct_bytes: usize,
     /// When the last of the publishers that give way has had its turn.
-    paused_until: Duration,
+    paused_until: Deadline,
+    /// The connection's task, from the time it waits until something arrives.
+    waker: Option<Waker>,
 }
 
 impl Content {
     /// Puts the publisher of so many messages behind those that give way already; how long it waits.
     fn pause_for(&mut self, messages: u32, now: Duration) -> Duration {
-        let until = self.paused_until.max(now) + PRESSED_MESSAGE_TIME * messages;
-        self.paused_until = until.min(now + PUBLISHER_GIVES_WAY_MAX);
-        (self.paused_until - now).min(PUBLISHER_GIVES_WAY * messages).max(PUBLISHER_GIVES_WAY)
+        let until = self.paused_until.time().unwrap_or(now).max(now) + PRESSED_MESSAGE_TIME * messages;
+        let until = until.min(now + PUBLISHER_GIVES_WAY_MAX);
+        self.paused_until = Deadline::at(until);
+        (until - now).min(PUBLISHER_GIVES_WAY * messages).max(PUBLISHER_GIVES_WAY)
     }
 }
 
@@ -119,8 +124,7 @@ impl Mailbox {
     pub fn push_events(&self, events: impl Iterator<Item = ClientEvent>) {
         let mut content = self.content.lock();
         content.events.extend(events);
-        drop(content);
-        self.arrived.notify_one();
+        self.announce(content);
     }
 
     /// Puts direct deliveries in.
@@ -151,11 +155,10 @@ impl Mailbox {
         let progress = Duration::from_millis(self.progress_ms.load(Ordering::Relaxed));
         let is_pressed = half && now.saturating_sub(progress) < RECEIVER_STANDS_STILL;
         let pause = is_pressed.then(|| content.pause_for(messages, now));
-        drop(content);
+        self.announce(content);
         if dropped > 0 {
             self.dropped.fetch_add(dropped, Ordering::Relaxed);
         }
-        self.arrived.notify_one();
         Pushed { dropped, pause }
     }
 
@@ -183,9 +186,26 @@ impl Mailbox {
         std::mem::take(&mut content.direct)
     }
 
-    /// Waits until something was put in after the last wait.
-    pub fn arrived(&self) -> impl Future<Output = ()> {
-        self.arrived.notified()
+    /// Ready if something was put in since it was last ready. Only the connection's task polls it.
+    pub fn poll_arrival(&self, context: &mut Context<'_>) -> Poll<()> {
+        let mut content = self.content.lock();
+        if self.has_news.swap(false, Ordering::Relaxed) {
+            return Poll::Ready(());
+        }
+        if !content.waker.as_ref().is_some_and(|waker| waker.will_wake(context.waker())) {
+            content.waker = Some(context.waker().clone());
+        }
+        Poll::Pending
+    }
+
+    /// Wakes the connection once the lock is free.
+    fn announce(&self, mut content: MutexGuard<'_, Content>) {
+        self.has_news.store(true, Ordering::Relaxed);
+        let waker = content.waker.take();
+        drop(content);
+        if let Some(waker) = waker {
+            waker.wake();
+        }
     }
 }
 
@@ -229,7 +249,7 @@ impl Mailboxes {
         // any order: each connection checks only itself.
         for mailbox in shard.read().values() {
             mailbox.nudged.store(true, Ordering::Release);
-            mailbox.arrived.notify_one();
+            mailbox.announce(mailbox.content.lock());
         }
     }
 
@@ -366,6 +386,31 @@ mod tests {
             identifiers: Vec::new(),
             message,
             is_compact: false,
+        }
+    }
+
+    #[test]
+    fn every_arrival_wakes_a_waiting_connection_and_is_kept_for_a_busy_one() {
+        struct Wakes(AtomicUsize);
+        impl std::task::Wake for Wakes {
+            fn wake(self: Arc<Self>) {
+                self.0.fetch_add(1, Ordering::Relaxed);
+            }
+        }
+        let (mailboxes, wakes) = (Mailboxes::default(), Arc::new(Wakes(AtomicUsize::new(0))));
+        let ((_, mailbox), waker) = (mailboxes.open(), Waker::from(wakes.clone()));
+        let has_news = || mailbox.poll_arrival(&mut Context::from_waker(&waker)).is_ready();
+        let arrivals: [&dyn Fn(); 3] = [
+            &|| mailbox.push_events([ClientEvent::Ended].into_iter()),
+            &|| assert_eq!(mailbox.push_direct([direct()].into_iter(), Duration::ZERO).dropped, 0),
+            &|| mailboxes.shards().for_each(|shard| mailboxes.nudge(shard)),
+        ];
+        for arrive in arrivals {
+            assert!(!has_news());
+            for expected in [1, 0] {
+                arrive();
+                assert_eq!((wakes.0.swap(0, Ordering::Relaxed), has_news()), (expected, true));
+            }
         }
     }
 

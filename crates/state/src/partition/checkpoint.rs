@@ -239,7 +239,7 @@ impl Partition {
                 let mut reader = Reader::new(content);
                 let inbound = Inbound::decode(&mut reader);
                 let inbound = inbound.and_then(|inbound| reader.done().map(|()| inbound)).map_err(bad)?;
-                self.owner_of(kind::INBOUND, SessionId(key.u64()?))?.inbound = inbound;
+                self.owner_of(kind::INBOUND, SessionId(key.u64()?))?.inbound = inbound.into();
             }
             kind::DROPS => {
                 let mut reader = Reader::new(content);
@@ -265,7 +265,7 @@ impl Partition {
             }
             kind::SHARED => {
                 let joined_shares = JoinedShares::decode(content).map_err(bad)?;
-                self.owner_of(kind::SHARED, SessionId(key.u64()?))?.joined_shares = joined_shares;
+                self.owner_of(kind::SHARED, SessionId(key.u64()?))?.joined_shares = joined_shares.into();
             }
             kind::SHARE..=kind::SHARE_BLOCK => self.shares.restore(&mut key, content)?,
             kind::DISPLACED => self.displaced.restore(Epoch(key.u64()?), content).map_err(bad)?,
@@ -424,6 +424,7 @@ fn session_changes(session: &mut Session, changes: &mut Changes) {
     }
     if what & dirty::QUEUE != 0 {
         session.queue.changes(|number, content| changes.push((block_key(id, number), content)));
+        session.queue.release_buffer();
     }
 }
 
@@ -483,8 +484,8 @@ fn restore_delivery(session: &mut Session, content: &Bytes) -> Result<(), Decode
     let mut reader = Reader::new(content);
     let start = reader.u64()?;
     let end = reader.u64()?;
-    session.queue = Queue::restored(start..end.max(start));
-    session.inflight = Inflight::decode(&mut reader)?;
+    session.queue = Queue::restored(start..end.max(start)).into();
+    session.inflight = Inflight::decode(&mut reader)?.into();
     if reader.at() < content.len() {
         session.deferred = Some(Box::new(Deferred::decode(&mut reader)?));
     }

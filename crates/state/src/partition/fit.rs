@@ -187,7 +187,7 @@ impl Partition {
                     kept.push(queued);
                 }
             }
-            session.queue = kept;
+            session.queue = kept.into();
             for queued in gone.iter().filter(|queued| queued.is_shared()) {
                 // Its group has it still, and gives it to somebody else.
                 session.joined_shares.take(queued.message);

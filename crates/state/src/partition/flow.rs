@@ -13,7 +13,6 @@ use crate::effect::{Effect, Reply};
 use crate::flow::{FlowKind, FlowSession, FlowTerms};
 use crate::group_state::Place;
 use crate::ids::{CONTROL, Epoch, SessionId, StreamId, StreamSeq};
-use crate::inbound::Inbound;
 use crate::partition::Partition;
 use crate::retained::topic_name;
 use crate::session::{Session, dirty};
@@ -108,7 +107,7 @@ impl Partition {
         (flow.note, flow.note_is_unsaved) = (note.copied(), true);
         marks.mark(session, dirty::FLOW);
         if resets {
-            session.inbound = Inbound::default();
+            session.inbound.clear();
             marks.mark(session, dirty::INBOUND);
         }
     }

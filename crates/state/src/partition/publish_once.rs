@@ -110,7 +110,9 @@ impl Partition {
             return;
         }
         let Some((session, marks)) = self.sessions.get_mut(id) else { return };
-        if session.inbound.remove(packet_id) {
+        let was_in_use = session.inbound.remove(packet_id);
+        session.inbound.release_buffer();
+        if was_in_use {
             marks.mark(session, dirty::INBOUND);
         } else {
             self.state.reply(place, Reply::NotFound, effects);

@@ -11,7 +11,6 @@ use crate::effect::Effect;
 use crate::group_state::{Apply, apply_batch};
 use crate::hash::records_hash;
 use crate::ids::{LogIndex, SessionId, SiteTerm, Timestamp};
-use crate::inbound::Inbound;
 use crate::session::dirty;
 use crate::site::apply::Follow;
 use crate::site::trail::{Trail, is_of_trail};
@@ -66,7 +65,7 @@ impl Partition {
         let all: Vec<SessionId> = self.sessions.iter_by_id().map(|session| session.id).collect();
         for id in all {
             let Some((session, marks)) = self.sessions.get_mut(id) else { continue };
-            session.inbound = Inbound::default();
+            session.inbound.clear();
             session.inflight.skip_packet_ids();
             marks.mark(session, dirty::INBOUND | dirty::DELIVERY);
         }

@@ -157,7 +157,9 @@ impl Partition {
             }
             session.receive_max = connect.receive_max.max(1);
             session.positions = session.flow.is_some() || (connect.positions && session.durable);
-            session.inflight.resume();
+            if let Some(inflight) = session.inflight.allocated() {
+                inflight.resume();
+            }
             marks.mark(session, dirty::SESSION | dirty::DELIVERY);
         }
     }

@@ -42,6 +42,21 @@ fn rejected(effects: &[Effect]) -> bool {
 }
 
 #[test]
+fn session_without_messages_has_no_room_for_them_also_after_a_restart() {
+    let mut group = new();
+    group.offline_subscriber("c");
+    let held = group.connect("c", 2);
+    let mut store = Store::new();
+    write_changes(&mut store, group.machine.changes());
+    let restored = Partition::restore(config(), LogIndex(9), read_records(&store)).unwrap();
+    for mut partition in [group.machine, restored] {
+        let (session, _) = partition.sessions.get_mut(held.session).unwrap();
+        assert_eq!((session.queue.allocated(), session.inflight.allocated()), (None, None));
+        assert_eq!((session.inbound.allocated(), session.joined_shares.allocated()), (None, None));
+    }
+}
+
+#[test]
 fn publish_to_a_connected_subscriber_is_delivered_at_once() {
     let mut group = new();
     let held = group.connect("c", 1);

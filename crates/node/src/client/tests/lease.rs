@@ -45,6 +45,18 @@ fn publish_is_handed_over_at_once_and_acknowledged_under_a_fresh_lease() {
 }
 
 #[test]
+fn publish_on_a_node_that_is_left_alone_is_answered_after_those_that_waited_for_a_lease() {
+    let mut harness = Harness::transient().among_others();
+    transient_route(&mut harness, "a");
+    harness.send(publish_1("a", 1));
+    harness.requests.granted = RequestNumber::ALL;
+    harness.send(publish_1("a", 2));
+    harness.send(publish_1("a", 3));
+    assert_eq!(harness.pubacks(), [1, 2, 3].map(|packet_id| (packet_id, ReasonCode::SUCCESS)));
+    assert_eq!(harness.handed_over(), ["1", "2", "3"]);
+}
+
+#[test]
 fn commit_in_a_partition_is_no_proof_that_the_routes_were_whole() {
     let mut harness = Harness::transient().among_others();
     durable_route(&mut harness, "a", 1);

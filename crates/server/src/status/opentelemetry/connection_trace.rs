@@ -30,6 +30,8 @@ pub struct ConnectionTrace {
     /// Tells apart what else has an id: connection and count.
     seed: u64,
     count: u64,
+    /// When bytes were last taken in.
+    read_at: Duration,
     /// While the CONNECT is not answered.
     connecting: Option<Span>,
     client_id: Option<String>,
@@ -70,6 +72,7 @@ impl ConnectionTrace {
             place,
             seed: u64::from_be_bytes([a, b, c, d, e, f, g, h]),
             count: 0,
+            read_at: accepted_at,
             connecting,
             client_id: None,
             publishes: VecDeque::new(),
@@ -79,8 +82,13 @@ impl ConnectionTrace {
         })
     }
 
+    /// Bytes of the client are taken in: the spans of its publishes begin now.
+    pub fn read(&mut self, now: Duration) {
+        self.read_at = now;
+    }
+
     /// What the client's packets came to is carried out now; they were read then.
-    pub fn leaving(&mut self, out: &ClientOutput, read_at: Duration, now: Duration) {
+    pub fn leaving(&mut self, out: &ClientOutput, now: Duration) {
         for request in &out.requests {
             match request {
                 ClientRequest::Connect(connect) => {
@@ -89,14 +97,14 @@ impl ConnectionTrace {
                 ClientRequest::Publish { number, targets } => {
                     let groups: Vec<GroupId> = targets.iter().map(|(group, _)| *group).collect();
                     if let Some((_, command)) = targets.first() {
-                        self.begin_publish(*number, command, &groups, read_at, now);
+                        self.begin_publish(*number, command, &groups, now);
                     }
                 }
                 ClientRequest::PublishOnce { number, group, command, .. } => {
-                    self.begin_publish(*number, command, &[*group], read_at, now);
+                    self.begin_publish(*number, command, &[*group], now);
                 }
                 ClientRequest::PublishIdentified { number, publish } => {
-                    self.begin_commit(*number, &publish.message, &[publish.group], read_at, now);
+                    self.begin_commit(*number, &publish.message, &[publish.group], now);
                 }
                 ClientRequest::Acknowledged { packet_ids } => {
                     packet_ids.iter().for_each(|packet_id| self.acknowledged(*packet_id, now));
@@ -115,12 +123,12 @@ impl ConnectionTrace {
             }
         }
         for (_, delivery) in &out.direct {
-            self.handed_over(&delivery.message.message, read_at, now);
+            self.handed_over(&delivery.message.message, now);
         }
         for (_, forward) in &out.forwards {
             if let PeerMessage::Forward(direct) | PeerMessage::ForwardShared { message: direct, .. } = forward
             {
-                self.handed_over(&direct.message, read_at, now);
+                self.handed_over(&direct.message, now);
             }
         }
     }
@@ -213,7 +221,6 @@ impl ConnectionTrace {
         publish_number: PublishNumber,
         command: &Bytes,
         groups: &[GroupId],
-        read_at: Duration,
         now: Duration,
     ) {
         let (Command::Publish { message, .. } | Command::PublishOnce { message, .. }) =
@@ -224,7 +231,7 @@ impl ConnectionTrace {
         else {
             return;
         };
-        self.begin_commit(publish_number, &message, groups, read_at, now);
+        self.begin_commit(publish_number, &message, groups, now);
     }
 
     fn begin_commit(
@@ -232,13 +239,12 @@ impl ConnectionTrace {
         publish_number: PublishNumber,
         message: &Message,
         groups: &[GroupId],
-        read_at: Duration,
         now: Duration,
     ) {
         if self.publishes.len() >= SPANS_OPEN_MAX {
             return;
         }
-        let Some(publish) = self.publish(message, read_at) else { return };
+        let Some(publish) = self.publish(message) else { return };
         let groups_shown: Vec<String> = groups.iter().map(ToString::to_string).collect();
         let commit = Span {
             id: self.next_id(),
@@ -255,15 +261,15 @@ impl ConnectionTrace {
     }
 
     /// The message goes to receivers that take it directly: without a partition, this is all of its publish.
-    fn handed_over(&mut self, message: &Message, read_at: Duration, now: Duration) {
-        if let Some(mut span) = self.publish(message, read_at) {
+    fn handed_over(&mut self, message: &Message, now: Duration) {
+        if let Some(mut span) = self.publish(message) {
             span.ended_ns = self.telemetry.wall_ns(now);
             self.telemetry.end(span);
         }
     }
 
     /// The span of a publish, unless it is not traced or has one already.
-    fn publish(&mut self, message: &Message, read_at: Duration) -> Option<Span> {
+    fn publish(&mut self, message: &Message) -> Option<Span> {
         let place = Place::of_message(message);
         if !self.telemetry.takes(&place) || self.seen.contains(&place.span) {
             return None;
@@ -278,7 +284,7 @@ impl ConnectionTrace {
             parent: place.parent,
             name: "publish",
             kind: SpanKind::Server,
-            began_ns: self.telemetry.wall_ns(read_at),
+            began_ns: self.telemetry.wall_ns(self.read_at),
             ended_ns: 0,
             attributes: self.about(message, message.qos),
             links: vec![(self.place.trace, self.place.span)],
