@@ -20,8 +20,13 @@ use crate::status::metrics::listeners::PEER;
 /// This node's problems, with suggested actions.
 #[utoipa::path(get, path = "/v1/why", responses((status = 200, description = "The findings", body = Why)))]
 pub async fn why(State(admin): State<AdminState>) -> Json<Why> {
-    let status = admin.ask(|answer| Question::Status { with_hash: false, answer }).await.ok();
+    let ask = || admin.ask(|answer| Question::Status { with_hash: false, answer });
+    let mut status = ask().await.ok();
     let readiness = health::readiness(&admin).await;
+    if !readiness.ready && status.is_some() {
+        // A clause may have failed just now, and only a newer status shows its cause.
+        status = ask().await.ok().or(status);
+    }
     let situation = situation(&admin, status.as_ref(), &readiness.clauses);
     let findings = diagnosis::of_node(&situation);
     Json(Why { node: admin.node_name.to_string(), ready: readiness.ready, findings })

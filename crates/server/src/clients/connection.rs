@@ -323,7 +323,7 @@ impl ConnectionTask {
         }
     }
 
-    /// Waits for the first thing that needs a turn. An idle connection stays here, and `select!` would take twice the room.
+    /// Waits for the first thing that needs a turn. An idle connection stays here, and `select!` would take more room.
     fn wait(&mut self, mut sleep: Pin<&mut Sleep>) -> impl Future<Output = Woken> {
         let lacks = if self.pass().is_some() { None } else { self.reserved.lacks(&self.input) };
         self.reserved.allocate(&mut self.input);
