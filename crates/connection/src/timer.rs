@@ -1,6 +1,6 @@
 //! The timers of a connection, in one table.
 //!
-//! Owns: one optional deadline per timer. Does not: read a clock.
+//! Owns: [`Deadline`], and one of them per timer. Does not: read a clock.
 
 use core::time::Duration;
 

@@ -557,6 +557,7 @@ impl Client {
                     && context.lease_requests.cover(needed)
                 {
                     // It waits for no partition, no lease and no earlier publish, so it skips their queues.
+                    // A fenced node does not get here: see `holds_back`.
                     let direct =
                         route.has_direct(message.qos).then(|| (route, Arc::new(DirectMessage { message })));
                     let ack = Ack::HandedOver(self.hand_over(direct.as_ref(), out));
