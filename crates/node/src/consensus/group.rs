@@ -818,6 +818,11 @@ impl Group {
     fn write(&mut self, ready: &mut raft::Ready, commit_max: u64, turn: &mut Turn) -> bool {
         let entries = ready.take_entries();
         self.raw.mut_store().append(&entries);
+        if let Some(first) = entries.first() {
+            // These may replace entries that are still being written. When that write ends, the log has only the old ones.
+            let underway = self.unpersisted.iter_mut().filter_map(|ready| ready.last_entry.as_mut());
+            underway.for_each(|last| *last = (*last).min(first.index - 1));
+        }
         let last_entry = entries.last().map(|entry| entry.index);
         for entry in entries {
             turn.records.push(LogRecord::Entry {

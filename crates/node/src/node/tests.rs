@@ -29,6 +29,7 @@ mod fresh_lease;
 mod listing;
 mod membership;
 mod once;
+mod overwrite;
 mod pace;
 mod quiet;
 mod refused;
