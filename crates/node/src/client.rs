@@ -704,10 +704,7 @@ impl Client {
         }
         self.gate.wind(context.wall, now);
         self.report_acknowledged(out);
-        if self.needed > self.needed_told && !context.lease_requests.cover(self.needed) {
-            self.needed_told = self.needed;
-            out.needs_lease = Some(self.needed);
-        }
+        self.await_grant(context, out);
         // Prefetched messages may wait for as long as there is a backlog, and hold up no retained ones.
         let is_behind = self.is_transient() && self.outgoing.waits_for_output();
         if self.retained_given && !self.is_slow() && !is_behind {
@@ -726,6 +723,20 @@ impl Client {
             self.retry_at = Deadline::at(now + RETRY_AFTER);
         } else if self.publishing.holds() {
             self.retry_at = Deadline::at(now + ROOM_RETRY_AFTER);
+        }
+    }
+
+    /// Asks to be woken by a grant if something waits for that alone. While a partition commits, the grant usually comes unnoticed.
+    fn await_grant(&mut self, context: &Context<'_>, out: &mut ClientOutput) {
+        let requests = context.lease_requests;
+        if self.needed <= self.needed_told || requests.cover(self.needed) {
+            return;
+        }
+        let withheld = self.withheld.iter().rev().map(|(needed, _)| *needed);
+        let awaited = withheld.chain(self.publishing.grants_needed()).find(|needed| !requests.cover(*needed));
+        if let Some(needed) = awaited.filter(|needed| *needed > self.needed_told) {
+            self.needed_told = needed;
+            out.needs_lease = Some(needed);
         }
     }
 

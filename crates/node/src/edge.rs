@@ -130,6 +130,28 @@ pub enum ClientRequest {
 }
 
 impl ClientRequest {
+    /// Whether its answer will need a lease that its connection has not waited for yet.
+    pub(crate) fn precedes_its_lease(&self) -> bool {
+        match self {
+            Self::Connect(_)
+            | Self::Publish { .. }
+            | Self::Subscribe { .. }
+            | Self::Unsubscribe { .. }
+            | Self::Recall { .. }
+            | Self::Note { .. }
+            | Self::Claim { .. }
+            | Self::Release { .. } => true,
+            Self::PublishOnce { .. }
+            | Self::PublishIdentified { .. }
+            | Self::Received { .. }
+            | Self::Acknowledged { .. }
+            | Self::Declined { .. }
+            | Self::RetainedTaken
+            | Self::Closed { .. }
+            | Self::SentAway => false,
+        }
+    }
+
     /// Bytes of messages that it holds, about.
     #[must_use]
     pub fn bytes(&self) -> usize {

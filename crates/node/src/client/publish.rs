@@ -122,6 +122,12 @@ impl Publishing {
         pending || !self.held.is_empty() || !self.answers.is_empty() || !self.unsent.is_empty()
     }
 
+    /// The requests for the lease that unsent commands and finished answers need, each kind newest first.
+    pub(super) fn grants_needed(&self) -> impl Iterator<Item = RequestNumber> {
+        let unsent = self.unsent.iter().rev().map(|(needed, _)| *needed);
+        unsent.chain(self.answers.iter().rev().map(|(needed, _)| *needed))
+    }
+
     pub(super) fn release_buffers(&mut self) {
         self.pending.release_buffer();
         self.held.release_buffer();

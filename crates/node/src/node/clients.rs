@@ -88,6 +88,9 @@ enum End {
 impl Node {
     pub(super) fn client_request(&mut self, conn: ConnId, request: ClientRequest, now: Duration) {
         self.route_resumed();
+        if request.precedes_its_lease() {
+            self.want_fresh_lease();
+        }
         match request {
             // Unanswered, so the client sends it again when it has reconnected.
             ClientRequest::Publish { .. }

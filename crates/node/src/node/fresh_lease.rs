@@ -38,6 +38,15 @@ impl Node {
         }
     }
 
+    /// Has a request leave that covers all that was read until now, and returns its number.
+    pub(super) fn want_fresh_lease(&mut self) -> RequestNumber {
+        let needed = self.lease.requests().needed();
+        if self.granted_told < needed {
+            self.lease.want(needed);
+        }
+        needed
+    }
+
     /// Asks for a lease that acknowledgements wait for.
     pub(super) fn request_awaited_lease(&mut self, now: Duration) {
         if self.lease_awaited(now) {
@@ -115,10 +124,7 @@ impl Node {
     /// Sends a will on its way when a lease was granted that is asked for from now on. The partition takes it once, so nobody could make up
     /// for a target that this node did not know.
     pub(super) fn send_will(&mut self, routed: RoutedWill) {
-        let needed = self.lease.requests().needed();
-        if self.granted_told < needed {
-            self.lease.want(needed);
-        }
+        let needed = self.want_fresh_lease();
         self.wills_routed.push_back((needed, routed));
         self.send_covered_wills();
     }

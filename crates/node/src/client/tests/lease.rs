@@ -63,7 +63,7 @@ fn commit_in_a_partition_is_no_proof_that_the_routes_were_whole() {
     harness.send(publish_1("a", 1));
     assert_eq!(asked(&mut harness).len(), 1, "the partition is asked at once");
     harness.applied(1);
-    assert_eq!(harness.pubacks(), []);
+    assert_eq!((harness.pubacks(), harness.needed()), (vec![], Some(6)));
     harness.request_leaves();
     harness.grant();
     assert_eq!(harness.pubacks(), [(1, ReasonCode::SUCCESS)]);
@@ -164,4 +164,31 @@ fn client_that_left_is_not_waited_for_without_end() {
     assert_eq!(harness.pubacks(), []);
     assert!(matches!(harness.requests()[..], [ClientRequest::Closed { normal: true, .. }]));
     assert!(harness.client.is_closed());
+}
+
+#[test]
+fn grant_that_comes_during_the_commit_wakes_nobody() {
+    let mut harness = Harness::transient().among_others();
+    durable_route(&mut harness, "a", 1);
+    harness.send(publish_1("a", 1));
+    harness.request_leaves();
+    harness.requests.granted = harness.requests.sent;
+    harness.applied(1);
+    assert_eq!((harness.pubacks(), harness.needed()), (vec![(1, ReasonCode::SUCCESS)], None));
+}
+
+#[test]
+fn committed_publish_waits_for_its_own_grant_and_not_for_that_of_a_later_one() {
+    let mut harness = Harness::transient().among_others();
+    durable_route(&mut harness, "a", 1);
+    for packet_id in [1, 2] {
+        harness.send(publish_1("a", packet_id));
+        harness.request_leaves();
+    }
+    for (packet_id, needed) in [(1, 6), (2, 7)] {
+        harness.applied(u64::from(packet_id));
+        assert_eq!((harness.pubacks(), harness.needed()), (vec![], Some(needed)));
+        harness.grant();
+        assert_eq!(harness.pubacks(), [(packet_id, ReasonCode::SUCCESS)]);
+    }
 }

@@ -142,3 +142,14 @@ fn request_confirms_nothing_unless_its_sender_completes_a_quorum() {
         }
     }
 }
+
+#[test]
+fn lease_is_asked_for_in_the_turn_that_sends_a_publish() {
+    let (mut world, ..) = led(3);
+    for id in 1..=3 {
+        world.drain();
+        let needed = world.members[&NodeId(id)].requests.needed();
+        world.publish(id, 1, 1, "a", GroupId(1), false);
+        assert_eq!(world.members[&NodeId(id)].requests.sent, needed);
+    }
+}

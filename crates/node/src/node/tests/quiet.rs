@@ -136,7 +136,9 @@ fn member_of_a_share_group_reports_at_once() {
 fn entry_takes_an_append_an_answer_and_a_notice_for_each_follower() {
     let mut world = with_subscriber("a/#");
     world.frames.clear();
-    publish(&mut world, 1);
+    // Node 1 leads control, so its lease would take Raft messages too.
+    world.publish(2, 2, 1, "a/b", home("sub"), false);
+    world.drain();
     assert_eq!((world.frames[&RAFT], inflight(&world)), (6, vec![1; 3]));
 }
 
