@@ -114,7 +114,7 @@ pub const HELD_MESSAGES_MAX: usize = 64;
 /// requests from client connections, which stop reading. Less on a node with little memory: see `MemoryShares`.
 pub const STREAM_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// Bytes of log entries a group keeps in memory for followers; older ones are read through `LogSource`. Less on a node with little
+/// Bytes of log entries a group keeps in memory for followers and subscribers; older ones are read through `LogSource`. Less on a node with little
 /// memory.
 pub const ENTRIES_IN_MEMORY_BYTES_MAX: usize = 4 * 1024 * 1024;
 

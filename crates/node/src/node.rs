@@ -113,7 +113,7 @@ pub struct MemoryShares {
     pub stream_bytes_max: usize,
     /// Commands for all groups together.
     pub streams_bytes_max: usize,
-    /// Written entries of one group, kept for followers.
+    /// Written entries of one group, kept for followers and subscribers.
     pub entries_bytes_max: usize,
     /// Entries of one group that are proposed and not committed.
     pub uncommitted_bytes_max: u64,
@@ -553,6 +553,10 @@ impl Node {
             self.tell_time_news();
             self.finish_pass(now);
             if !self.has_work_for_a_pass() {
+                // The other site is fed from entries that are applied.
+                if self.config.site.is_none() {
+                    self.groups.awake_mut().for_each(Group::trim_log);
+                }
                 self.groups.settle();
                 break;
             }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
-use crate::cache::{Cache, Cached, DrainDetector, Origin, Place};
+use crate::cache::{Cache, Cached, DrainDetector, Place};
 use crate::copy::Copies;
 use crate::disk::{Disk, DiskFile, is_no_space, read_up_to};
 use crate::field::{array, length_u32, memory, put, u32_at, u64_at};
@@ -553,7 +553,7 @@ impl Inner {
                 continue;
             }
             let cached = Cached { term: 0, entry_type: 0, data, context: Bytes::new() };
-            cache.insert(Place::Body(body.file, body.offset), cached, Origin::Read);
+            cache.insert(Place::Body(body.file, body.offset), cached);
         }
     }
 

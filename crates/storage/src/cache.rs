@@ -1,9 +1,8 @@
-//! Recently written and recently read payloads.
+//! Recently read payloads.
 //!
 //! Owns: a bounded memory of entries and bodies by their place on disk. Does not: know groups or indexes.
-//! Invariants: a place is never given to other bytes, so nothing in here is ever stale; what a reader of an old
-//! backlog brings in cannot push out what was just appended.
-//! Limits: the bytes given to `new`, CACHE_ENTRY_OVERHEAD_BYTES.
+//! Invariants: a place is never given to other bytes, so nothing in here is ever stale.
+//! Limits: the bytes given to `new`, CACHE_ENTRY_OVERHEAD_BYTES. See: docs/decisions/0075-entries-leave-memory.md.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -30,26 +29,11 @@ pub struct Cached {
     pub context: Bytes,
 }
 
-/// Which part of the memory pays.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Origin {
-    /// It was just appended.
-    Appended,
-    /// It was read from the disk.
-    Read,
-}
-
-/// The cache. It uses trees, because a hash table of small entries would stop the log's writer each time it grows.
+/// The cache. It uses a tree, because a hash table of small entries would stop the worker each time it grows.
 pub struct Cache {
-    /// Appends ascend, so the first place is the oldest.
-    appended: Pool,
-    read: Pool,
-    /// The places of `read`, oldest first.
-    read_order: VecDeque<Place>,
-}
-
-struct Pool {
     entries: BTreeMap<Place, Cached>,
+    /// Their places, oldest first.
+    order: VecDeque<Place>,
     bytes: u64,
     bytes_max: u64,
 }
@@ -61,52 +45,34 @@ impl Cached {
 }
 
 impl Cache {
-    /// A cache that holds at most `bytes_max`, a quarter of it for what is read.
+    /// A cache that holds at most `bytes_max`.
     pub fn new(bytes_max: u64) -> Self {
-        let pool = |bytes_max| Pool { entries: BTreeMap::new(), bytes: 0, bytes_max };
-        let read = bytes_max / 4;
-        Self { appended: pool(bytes_max - read), read: pool(read), read_order: VecDeque::new() }
+        Self { entries: BTreeMap::new(), order: VecDeque::new(), bytes: 0, bytes_max }
     }
 
     /// What is at `place`, if known.
     pub fn get(&self, place: Place) -> Option<Cached> {
-        self.find(place).cloned()
+        self.entries.get(&place).cloned()
     }
 
-    /// Remembers what is at `place`; the oldest of the same origin make room.
-    pub fn insert(&mut self, place: Place, cached: Cached, origin: Origin) {
-        let (bytes, is_known) = (cached.bytes(), self.find(place).is_some());
-        let pool = match origin {
-            Origin::Appended => &mut self.appended,
-            Origin::Read => &mut self.read,
-        };
-        if bytes > pool.bytes_max || is_known {
+    /// Remembers what is at `place`; the oldest make room.
+    pub fn insert(&mut self, place: Place, cached: Cached) {
+        let bytes = cached.bytes();
+        if bytes > self.bytes_max || self.entries.contains_key(&place) {
             return;
         }
-        while pool.bytes + bytes > pool.bytes_max {
-            let oldest = match origin {
-                Origin::Appended => pool.entries.pop_first(),
-                Origin::Read => {
-                    self.read_order.pop_front().and_then(|place| pool.entries.remove_entry(&place))
-                }
-            };
-            let (_, oldest) = oldest.expect("it would fit in an empty pool");
-            pool.bytes -= oldest.bytes();
+        while self.bytes + bytes > self.bytes_max {
+            let oldest = self.order.pop_front().and_then(|place| self.entries.remove(&place));
+            self.bytes -= oldest.expect("it would fit in an empty cache").bytes();
         }
-        pool.bytes += bytes;
-        pool.entries.insert(place, cached);
-        if origin == Origin::Read {
-            self.read_order.push_back(place);
-        }
+        self.bytes += bytes;
+        self.entries.insert(place, cached);
+        self.order.push_back(place);
     }
 
     /// Bytes held.
     pub fn bytes(&self) -> u64 {
-        self.appended.bytes + self.read.bytes
-    }
-
-    fn find(&self, place: Place) -> Option<&Cached> {
-        self.appended.entries.get(&place).or_else(|| self.read.entries.get(&place))
+        self.bytes
     }
 }
 
@@ -141,17 +107,14 @@ mod tests {
     }
 
     #[test]
-    fn oldest_of_the_same_origin_makes_room() {
-        let mut cache = Cache::new(4000);
-        let appended = [Place::Log(1, 900), Place::Log(2, 0), Place::Log(2, 8), Place::Log(3, 0)];
-        let read = [Place::Body(1, 0), Place::Log(1, 8), Place::Log(1, 0)];
-        appended.into_iter().for_each(|place| cache.insert(place, entry(1000), Origin::Appended));
-        read.into_iter().for_each(|place| cache.insert(place, entry(500), Origin::Read));
+    fn oldest_entry_makes_room() {
+        let mut cache = Cache::new(1000);
+        let places = [Place::Body(1, 0), Place::Log(1, 8), Place::Log(1, 0)];
+        places.into_iter().for_each(|place| cache.insert(place, entry(500)));
         // A known place and an entry that never fits push nothing out.
-        cache.insert(appended[3], entry(1000), Origin::Read);
-        cache.insert(Place::Body(2, 0), entry(1001), Origin::Read);
-        assert_eq!(appended.map(|place| cache.get(place).is_some()), [false, true, true, true]);
-        assert_eq!(read.map(|place| cache.get(place).is_some()), [false, true, true]);
-        assert_eq!(cache.bytes(), 4000);
+        cache.insert(places[2], entry(500));
+        cache.insert(Place::Body(2, 0), entry(1001));
+        assert_eq!(places.map(|place| cache.get(place).is_some()), [false, true, true]);
+        assert_eq!(cache.bytes(), 1000);
     }
 }

@@ -34,7 +34,7 @@ pub const WRITE_BUFFER_BYTES_KEPT: usize = 4 << 20;
 /// Data of this size is written from where it is, and not copied into that buffer.
 pub const UNCOPIED_DATA_BYTES_MIN: usize = 64 << 10;
 
-/// Cache of entries and bodies unless configured. Worst-case memory: this plus one read-ahead chunk per pool.
+/// Cache of entries and bodies unless configured. Worst-case memory: this plus one read-ahead chunk.
 pub const CACHE_BYTES_DEFAULT: u64 = 64 << 20;
 
 /// What a cached entry costs beside its payload: its key and two handles, in a tree whose nodes are about half full.

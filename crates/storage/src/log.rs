@@ -13,7 +13,6 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 
 use crate::bodies::Bodies;
-use crate::cache::{Cached, Origin, Place};
 use crate::copy::{CopyWriter, Row};
 use crate::disk::{Disk, DiskFile, PAGE_BYTES, is_no_space, leaves};
 use crate::field::length_u32;
@@ -40,7 +39,7 @@ pub struct LogOptions {
     pub copies_directory: String,
     /// Size of new segments in bytes; held between `SEGMENT_BYTES_MIN` and `SEGMENT_BYTES_MAX`.
     pub segment_bytes: u64,
-    /// Memory for recent entries and bodies, in bytes.
+    /// Memory for entries and bodies that were read, in bytes.
     pub cache_bytes: u64,
     /// Size of body files, in bytes.
     pub body_file_bytes: u64,
@@ -482,20 +481,6 @@ impl Log {
 
     /// Lets readers see what was written.
     fn publish(&self, drafts: &[Draft], positions: &[Position]) {
-        {
-            let mut cache = self.shared.cache.lock();
-            for (draft, position) in drafts.iter().zip(positions) {
-                if matches!(draft.kind, Kind::Entry | Kind::EntryCopy) {
-                    let cached = Cached {
-                        term: draft.term,
-                        entry_type: draft.entry_type,
-                        data: draft.data.clone(),
-                        context: draft.context.clone(),
-                    };
-                    cache.insert(Place::Log(position.segment, position.offset), cached, Origin::Appended);
-                }
-            }
-        }
         let mut state = self.shared.index.write();
         for (draft, position) in drafts.iter().zip(positions) {
             state.apply(draft, *position);

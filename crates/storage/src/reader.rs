@@ -15,7 +15,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
 use crate::bodies::{Bodies, BodyError};
-use crate::cache::{Cache, Cached, DrainDetector, Origin, Place};
+use crate::cache::{Cache, Cached, DrainDetector, Place};
 use crate::copy::Copies;
 use crate::disk::{DiskFile, read_up_to};
 use crate::field::memory;
@@ -387,7 +387,7 @@ impl LogReader {
         };
         let mut cache = self.shared.cache.lock();
         for (place, cached) in valid {
-            cache.insert(place, cached, Origin::Read);
+            cache.insert(place, cached);
         }
         Ok(Some(found))
     }

@@ -1077,6 +1077,14 @@ impl Group {
         }
     }
 
+    /// Frees the entries in memory that are applied, that no message refers to, and that no follower lacks.
+    pub fn trim_log(&mut self) {
+        let raft = &self.raw.raft;
+        let followed = (raft.state == StateRole::Leader).then(|| raft.prs().iter()).into_iter().flatten();
+        let done = followed.map(|(_, progress)| progress.matched).fold(self.applied.index, u64::min);
+        self.raw.mut_store().trim(|index| index.0 > done || self.machine.live(index));
+    }
+
     /// The shell shortened the log.
     pub fn compacted(&mut self, position: Position) {
         self.raw.mut_store().compacted(position);

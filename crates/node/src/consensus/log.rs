@@ -3,7 +3,7 @@
 //! Owns: the window of recent entries, hard state, where the log starts, and what a snapshot would cover.
 //! Does not: write; it mirrors what was handed to the shell in `Action::Persist`.
 //! Invariants: start <= applied by checkpoint <= last; an entry that is not yet persisted is always in the window.
-//! Limits: `ENTRIES_IN_MEMORY_BYTES_MAX`. See: docs/decisions/0003-own-log.md.
+//! Limits: `ENTRIES_IN_MEMORY_BYTES_MAX`. See: docs/decisions/0003-own-log.md, docs/decisions/0075-entries-leave-memory.md.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -136,12 +136,22 @@ impl GroupLog {
     /// Entries up to here are on disk.
     pub fn persisted_to(&mut self, index: u64) {
         self.persisted = self.persisted.max(index.min(self.last));
-        while self.window_bytes > self.window_bytes_max
-            && self.window.front().is_some_and(|entry| entry.index <= self.persisted)
-        {
-            if let Some(entry) = self.window.pop_front() {
-                self.window_bytes -= entry_bytes(&entry);
-            }
+        self.evict_while(|log, index| log.window_bytes > log.window_bytes_max && index <= log.persisted);
+    }
+
+    /// Frees written entries, oldest first, until one is still needed.
+    pub fn trim(&mut self, is_needed: impl Fn(LogIndex) -> bool) {
+        // Raft asks for the term of the last entry with every append.
+        self.evict_while(|log, index| index < log.persisted && !is_needed(LogIndex(index)));
+        if self.window.len() < self.window.capacity() / 8 {
+            self.window.shrink_to(self.window.capacity() / 2);
+        }
+    }
+
+    fn evict_while(&mut self, may_go: impl Fn(&Self, u64) -> bool) {
+        while let Some(oldest) = self.window.front().filter(|entry| may_go(self, entry.index)) {
+            self.window_bytes -= entry_bytes(oldest);
+            self.window.pop_front();
         }
     }
 
@@ -173,11 +183,7 @@ impl GroupLog {
         }
         assert!(start.index <= self.checkpoint.index, "the log was shortened past its checkpoint");
         self.start = start;
-        while self.window.front().is_some_and(|entry| entry.index <= start.index) {
-            if let Some(entry) = self.window.pop_front() {
-                self.window_bytes -= entry_bytes(&entry);
-            }
-        }
+        self.evict_while(|_, index| index <= start.index);
     }
 
     /// A snapshot takes the place of the whole log.

@@ -35,7 +35,7 @@ impl MemoryBudget {
         usize::try_from(self.part(divisor, least, most)).unwrap_or(usize::MAX)
     }
 
-    /// Recent log entries and bodies, when so many bytes are configured.
+    /// Entries and bodies that were read from the log, when so many bytes are configured.
     pub fn body_cache_bytes(self, configured: u64) -> u64 {
         self.part(8, MIB, configured.max(MIB))
     }

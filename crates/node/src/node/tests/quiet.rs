@@ -246,6 +246,39 @@ fn large_session_gets_its_routes_on_another_node_and_leaves_none_behind() {
     }
 }
 
+/// How many entries of the subscriber's partition a node has in memory.
+fn in_memory(world: &World, node: NodeId) -> usize {
+    let group = &world.members[&node].node.groups[&home("sub")];
+    (1..=group.applied().0).filter(|index| group.has_in_memory(LogIndex(*index))).count()
+}
+
+#[test]
+fn entries_stay_in_memory_until_their_messages_are_acknowledged() {
+    let mut world = with_subscriber("a/#");
+    let everywhere = |world: &World| [1, 2, 3].map(|node| in_memory(world, NodeId(node)));
+    for number in 1..=20 {
+        publish(&mut world, number);
+        acknowledge(&mut world);
+    }
+    assert_eq!(everywhere(&world), [1; 3]);
+    (21..=40).for_each(|number| publish(&mut world, number));
+    assert_eq!(everywhere(&world), [20; 3]);
+}
+
+#[test]
+fn leader_keeps_the_entries_in_memory_that_a_follower_lacks() {
+    let mut world = with_subscriber("b");
+    let leader = world.members[&NodeId(1)].node.leader_of(home("sub")).unwrap();
+    let slow = NodeId(leader.0 % 3 + 1);
+    world.hung.insert(slow, None);
+    (1..=20).for_each(|number| publish(&mut world, number));
+    assert_eq!(in_memory(&world, leader), 20);
+    let ticket = world.hung.remove(&slow).flatten().unwrap();
+    world.event(slow, Event::Persisted(ticket));
+    world.drain();
+    assert_eq!(in_memory(&world, leader), 1);
+}
+
 #[test]
 fn groups_sleep_between_messages() {
     let mut world = with_subscriber("a/#");
