@@ -168,6 +168,8 @@ struct ConnectionTask {
     figures: Arc<ListenerFigures>,
     /// When the connection has to go, and why.
     departs: Option<Box<(Duration, DepartureCause)>>,
+    /// The CONNECT has gone to the cluster.
+    identified: bool,
     /// The CONNECT was accepted.
     accepted: bool,
     /// Where the client comes from.
@@ -223,6 +225,7 @@ impl ConnectionTask {
             moved: 0,
             departs: None,
             figures,
+            identified: false,
             accepted: false,
             address,
             broke: None,
@@ -476,7 +479,8 @@ impl ConnectionTask {
 
     /// Records packets if somebody watches by now.
     fn look_for_traces(&mut self) {
-        if let Some(recording) = self.watched.look(&self.shared.diagnostics.packet_traces) {
+        let client_id = || self.client.client_id().filter(|_| self.identified);
+        if let Some(recording) = self.watched.look(client_id, &self.shared.diagnostics.packet_traces) {
             self.client.observe(recording);
         }
     }
@@ -555,8 +559,9 @@ impl ConnectionTask {
     /// Who the client is, as far as it has said so.
     fn who(&self) -> Who<'_> {
         let refused = || self.client.ending()?.client_id.as_ref().map(|client_id| client_id.as_str());
+        let identified = self.client.client_id().filter(|_| self.identified);
         Who {
-            client_id: self.watched.client_id().or_else(refused),
+            client_id: identified.or(self.watched.client_id()).or_else(refused),
             address: self.address,
             listener: &self.figures.name,
         }
@@ -569,7 +574,7 @@ impl ConnectionTask {
         self.told_held = self.client.holds_publishes() && reason.is_some();
         if let Some(reason) = reason.filter(|_| self.told_held) {
             shared.diagnostics.client_log.held(self.who(), &reason, shared.clock.now());
-            if let Some(client_id) = self.watched.client_id() {
+            if let Some(client_id) = self.who().client_id {
                 shared.diagnostics.packet_traces.told(client_id, "(waits)", false, &reason);
             }
         }
@@ -653,6 +658,7 @@ impl ConnectionTask {
             return;
         }
         self.transport.lift_allowance();
+        self.identified |= connect.is_some();
         if let Some(connect) = connect
             && let Some(recording) =
                 self.watched.identify(connect.client_id.as_str(), &self.shared.diagnostics.packet_traces)

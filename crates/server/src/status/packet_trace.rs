@@ -187,7 +187,7 @@ fn line(client_id: &str, record: &PacketRecord, payload_bytes_max: usize) -> Tra
 /// A connection's view of the traces.
 #[derive(Default)]
 pub struct Watched {
-    /// Who the client is, once it has said so.
+    /// Who the client is, while somebody watches it.
     client_id: Option<Box<str>>,
     generation: u64,
     traces: Thin<Vec<Arc<Trace>>>,
@@ -196,27 +196,33 @@ pub struct Watched {
 impl Watched {
     /// Looks whether traces have begun or ended. `Some` when the connection is to record otherwise from now on: with so
     /// many bytes of payloads, or nothing.
-    pub fn look(&mut self, traces: &PacketTraces) -> Option<Option<usize>> {
+    pub fn look<'a>(
+        &mut self,
+        client_id: impl FnOnce() -> Option<&'a str>,
+        traces: &PacketTraces,
+    ) -> Option<Option<usize>> {
         let generation = traces.generation();
         if generation == self.generation {
             return None;
         }
         self.generation = generation;
-        Some(self.choose(traces))
+        Some(self.choose(client_id(), traces))
     }
 
     /// The client has said who it is. As [`Watched::look`].
     pub fn identify(&mut self, client_id: &str, traces: &PacketTraces) -> Option<Option<usize>> {
-        self.client_id = Some(client_id.into());
-        self.is_watched().then(|| self.choose(traces))
+        self.is_watched().then(|| self.choose(Some(client_id), traces))
     }
 
-    fn choose(&mut self, traces: &PacketTraces) -> Option<usize> {
-        self.traces = traces.of_client(self.client_id.as_deref()).into();
+    fn choose(&mut self, client_id: Option<&str>, traces: &PacketTraces) -> Option<usize> {
+        self.traces = traces.of_client(client_id.or(self.client_id.as_deref())).into();
+        if let Some(client_id) = client_id {
+            self.client_id = self.is_watched().then(|| client_id.into());
+        }
         self.traces.iter().map(|trace| trace.payload_bytes_max).max()
     }
 
-    /// Who the client is, once it has said so.
+    /// Who the client is, if a trace has seen that.
     pub fn client_id(&self) -> Option<&str> {
         self.client_id.as_deref()
     }
@@ -281,15 +287,15 @@ mod tests {
     fn connection_records_only_while_somebody_wants_it() {
         let traces = Arc::new(PacketTraces::default());
         let mut watched = Watched::default();
-        assert_eq!(watched.look(&traces), None);
+        assert_eq!(watched.look(|| None, &traces), None);
         assert_eq!(watched.identify("c", &traces), None);
         let other = traces.begin(Subject::Client("d".to_owned()), 9).ok().unwrap();
-        assert_eq!(watched.look(&traces), Some(None), "of another client");
+        assert_eq!(watched.look(|| Some("c"), &traces), Some(None), "of another client");
         let mut own = traces.begin(Subject::Client("c".to_owned()), 2).ok().unwrap();
-        assert_eq!(watched.look(&traces), Some(Some(2)));
-        assert_eq!(watched.look(&traces), None);
+        assert_eq!(watched.look(|| Some("c"), &traces), Some(Some(2)));
+        assert_eq!(watched.look(|| Some("c"), &traces), None);
         let mut by_topic = traces.begin(filter("a/+"), 0).ok().unwrap();
-        assert_eq!(watched.look(&traces), Some(Some(2)));
+        assert_eq!(watched.look(|| Some("c"), &traces), Some(Some(2)));
         watched.hand_over((vec![publish("a/b"), publish("b")], 0));
         let first = own.packets.try_recv().unwrap();
         assert_eq!((first.payload_hex.as_deref(), first.payload_bytes), (Some("abcd"), Some(4)));
@@ -298,7 +304,7 @@ mod tests {
         assert_eq!((first.topic.as_deref(), first.payload_hex), (Some("a/b"), None));
         assert_eq!(topics(&mut by_topic), Vec::<String>::new());
         drop((own, by_topic, other));
-        assert_eq!(watched.look(&traces), Some(None));
+        assert_eq!(watched.look(|| Some("c"), &traces), Some(None));
         assert!(!watched.is_watched());
     }
 
@@ -308,7 +314,7 @@ mod tests {
         let mut handle = traces.begin(Subject::Client("c".to_owned()), 0).ok().unwrap();
         for (client_id, seen) in [("c", 1), ("d", 0)] {
             let mut watched = Watched::default();
-            assert_eq!(watched.look(&traces), Some(Some(0)), "nobody knows yet who it is");
+            assert_eq!(watched.look(|| None, &traces), Some(Some(0)), "nobody knows yet who it is");
             let connect = PacketRecord {
                 packet: PacketType::Connect,
                 client_id: Some(Text::parse(client_id).unwrap()),
@@ -339,7 +345,7 @@ mod tests {
         let traces = Arc::new(PacketTraces::default());
         let mut handle = traces.begin(filter("#"), 0).ok().unwrap();
         let mut watched = Watched::default();
-        watched.look(&traces);
+        watched.look(|| None, &traces);
         watched.hand_over((vec![publish("a"); TRACE_QUEUE_PACKETS + 3], 2));
         assert_eq!(handle.dropped(), 5);
         assert_eq!(topics(&mut handle).len(), TRACE_QUEUE_PACKETS);

@@ -34,8 +34,6 @@ pub struct Mailbox {
     nudged: AtomicBool,
     /// When its connection last took in direct deliveries, in milliseconds since the start of the process.
     progress_ms: AtomicU64,
-    /// Direct deliveries dropped because there was no room.
-    dropped: AtomicU64,
     /// PUBLISH packets that its client has sent, and the bytes of their payloads.
     published: [AtomicU64; 2],
     room: Arc<MailboxRoom>,
@@ -74,7 +72,9 @@ impl MailboxRoom {
 
 impl Drop for Mailbox {
     fn drop(&mut self) {
-        self.room.held_bytes.fetch_sub(self.content.get_mut().direct_bytes, Ordering::Relaxed);
+        if let Some(direct) = &self.content.get_mut().direct {
+            self.room.held_bytes.fetch_sub(direct.bytes, Ordering::Relaxed);
+        }
     }
 }
 
@@ -90,15 +90,23 @@ pub struct Pushed {
 #[derive(Default)]
 struct Content {
     events: Vec<ClientEvent>,
-    direct: Vec<DirectDelivery>,
-    direct_bytes: usize,
-    /// When the last of the publishers that give way has had its turn.
-    paused_until: Deadline,
+    /// Made with the first direct delivery. Most publishers and durable sessions never get one.
+    direct: Option<Box<Direct>>,
     /// The connection's task, from the time it waits until something arrives.
     waker: Option<Waker>,
 }
 
-impl Content {
+#[derive(Default)]
+struct Direct {
+    deliveries: Vec<DirectDelivery>,
+    bytes: usize,
+    /// Deliveries dropped because there was no room.
+    dropped: u64,
+    /// When the last of the publishers that give way has had its turn.
+    paused_until: Deadline,
+}
+
+impl Direct {
     /// Puts the publisher of so many messages behind those that give way already; how long it waits.
     fn pause_for(&mut self, messages: u32, now: Duration) -> Duration {
         let until = self.paused_until.time().unwrap_or(now).max(now) + PRESSED_MESSAGE_TIME * messages;
@@ -132,33 +140,32 @@ impl Mailbox {
         let (mut messages, mut dropped) = (0, 0);
         let bytes_max = self.room.bytes_max();
         let mut content = self.content.lock();
-        let before = content.direct_bytes;
+        let direct = content.direct.get_or_insert_default();
+        let before = direct.bytes;
         for mut delivery in deliveries {
             messages += 1;
             let bytes = direct_bytes(&delivery);
             // While there is room at all, one message is never too large: it would never come.
-            let alone = content.direct.is_empty() && bytes_max > MAILBOX_PRESSED_BYTES;
-            let fits = alone || content.direct_bytes.saturating_add(bytes) <= bytes_max;
-            if content.direct.len() >= MAILBOX_DIRECT_MESSAGES_MAX || !fits {
+            let alone = direct.deliveries.is_empty() && bytes_max > MAILBOX_PRESSED_BYTES;
+            let fits = alone || direct.bytes.saturating_add(bytes) <= bytes_max;
+            if direct.deliveries.len() >= MAILBOX_DIRECT_MESSAGES_MAX || !fits {
                 dropped += 1;
                 continue;
             }
-            if content.direct.len() >= MAILBOX_UNCOPIED_MAX {
+            if direct.deliveries.len() >= MAILBOX_UNCOPIED_MAX {
                 delivery.compact();
             }
-            content.direct_bytes += bytes;
-            content.direct.push(delivery);
+            direct.bytes += bytes;
+            direct.deliveries.push(delivery);
         }
-        let half = content.direct.len() * 2 >= MAILBOX_DIRECT_MESSAGES_MAX
-            || content.direct_bytes.saturating_mul(2) >= bytes_max;
-        self.room.held_bytes.fetch_add(content.direct_bytes - before, Ordering::Relaxed);
+        let half = direct.deliveries.len() * 2 >= MAILBOX_DIRECT_MESSAGES_MAX
+            || direct.bytes.saturating_mul(2) >= bytes_max;
+        self.room.held_bytes.fetch_add(direct.bytes - before, Ordering::Relaxed);
         let progress = Duration::from_millis(self.progress_ms.load(Ordering::Relaxed));
         let is_pressed = half && now.saturating_sub(progress) < RECEIVER_STANDS_STILL;
-        let pause = is_pressed.then(|| content.pause_for(messages, now));
+        let pause = is_pressed.then(|| direct.pause_for(messages, now));
+        direct.dropped += dropped;
         self.announce(content);
-        if dropped > 0 {
-            self.dropped.fetch_add(dropped, Ordering::Relaxed);
-        }
         Pushed { dropped, pause }
     }
 
@@ -182,8 +189,9 @@ impl Mailbox {
     /// Takes the direct deliveries out.
     pub fn take_direct(&self) -> Vec<DirectDelivery> {
         let mut content = self.content.lock();
-        self.room.held_bytes.fetch_sub(std::mem::take(&mut content.direct_bytes), Ordering::Relaxed);
-        std::mem::take(&mut content.direct)
+        let Some(direct) = &mut content.direct else { return Vec::new() };
+        self.room.held_bytes.fetch_sub(std::mem::take(&mut direct.bytes), Ordering::Relaxed);
+        std::mem::take(&mut direct.deliveries)
     }
 
     /// Ready if something was put in since it was last ready. Only the connection's task polls it.
@@ -293,8 +301,13 @@ impl Mailboxes {
         let Some(shard) = self.shards.get(shard) else { return Vec::new() };
         // any order: whoever asks sorts.
         let all = shard.read();
-        let waiting = all.iter().map(|(conn, mailbox)| {
-            (*conn, mailbox.content.lock().direct.len(), mailbox.dropped.load(Ordering::Relaxed))
+        let waiting = all.iter().filter_map(|(conn, mailbox)| {
+            mailbox
+                .content
+                .lock()
+                .direct
+                .as_ref()
+                .map(|direct| (*conn, direct.deliveries.len(), direct.dropped))
         });
         waiting.filter(|(_, waiting, dropped)| *waiting > 0 || *dropped > 0).collect()
     }
@@ -452,11 +465,11 @@ mod tests {
 
     #[test]
     fn many_publishers_take_turns_and_one_with_a_single_message_is_spared() {
-        let (mut content, now) = (Content::default(), Duration::from_secs(10));
-        let pauses: Vec<u128> = (0..200).map(|_| content.pause_for(200, now).as_millis()).collect();
+        let (mut direct, now) = (Direct::default(), Duration::from_secs(10));
+        let pauses: Vec<u128> = (0..200).map(|_| direct.pause_for(200, now).as_millis()).collect();
         assert_eq!([pauses[0], pauses[9], pauses[49], pauses[199]], [2, 10, 50, 100]);
-        assert_eq!(content.pause_for(1, now), PUBLISHER_GIVES_WAY);
-        assert_eq!(content.pause_for(200, now + PUBLISHER_GIVES_WAY_MAX), PUBLISHER_GIVES_WAY);
+        assert_eq!(direct.pause_for(1, now), PUBLISHER_GIVES_WAY);
+        assert_eq!(direct.pause_for(200, now + PUBLISHER_GIVES_WAY_MAX), PUBLISHER_GIVES_WAY);
     }
 
     #[test]
@@ -468,7 +481,7 @@ mod tests {
         let fill = |mailbox: &Mailbox| {
             let count = MAILBOX_PRESSED_BYTES * 2 / bytes + 10;
             mailbox.push_direct(std::iter::repeat_with(direct).take(count), now);
-            mailbox.content.lock().direct_bytes / bytes
+            mailbox.content.lock().direct.as_ref().map_or(0, |direct| direct.bytes) / bytes
         };
         let opened: Vec<_> = (0..8).map(|_| mailboxes.open()).collect();
         let held: Vec<usize> = opened.iter().map(|(_, mailbox)| fill(mailbox)).collect();
