@@ -104,6 +104,10 @@ impl Hasher for NumberHasher {
         }
     }
 
+    fn write_u32(&mut self, number: u32) {
+        self.write_u64(u64::from(number));
+    }
+
     fn write_u64(&mut self, number: u64) {
         let product = (self.0 ^ number).wrapping_mul(MULTIPLIER);
         self.0 = product ^ (product >> 32);

@@ -24,8 +24,8 @@ pub struct TopicTrie<V> {
     nodes: Slab<Node>,
     values: Slab<V>,
     levels: Levels,
-    /// Child of (node, level), unless it is that node's `only`. Point lookups only.
-    edges: HashMap<u64, u32, NumberState>,
+    /// Children by level, for each node with several. One table for the whole trie would stop the worker each time it grows.
+    branches: Slab<HashMap<u32, u32, NumberState>>,
 }
 
 /// One level of the filters that go through it. `#` is not a node but a value of the node before it.
@@ -40,18 +40,25 @@ struct Node {
     /// Value of the filter that goes on with `#` and ends.
     hash: u32,
     /// Children other than `plus`.
-    children: u32,
-    /// The only one of these, if it is known. Most nodes have one, and comparing its level is cheaper than hashing.
-    only: u32,
+    children: Children,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Children {
+    None,
+    /// This node. Most have one, and comparing its level is cheaper than hashing.
+    One(u32),
+    /// The nodes in this place of `branches`.
+    Branch(u32),
 }
 
 impl Node {
     fn new(parent: u32, level: u32) -> Self {
-        Self { parent, level, plus: NONE, value: NONE, hash: NONE, children: 0, only: NONE }
+        Self { parent, level, plus: NONE, value: NONE, hash: NONE, children: Children::None }
     }
 
     fn is_unused(&self) -> bool {
-        self.plus == NONE && self.value == NONE && self.hash == NONE && self.children == 0
+        self.plus == NONE && self.value == NONE && self.hash == NONE && self.children == Children::None
     }
 }
 
@@ -67,7 +74,7 @@ impl<V> TopicTrie<V> {
     pub fn new() -> Self {
         let mut nodes = Slab::new();
         nodes.insert(Node::new(NONE, NONE));
-        Self { nodes, values: Slab::new(), levels: Levels::default(), edges: HashMap::default() }
+        Self { nodes, values: Slab::new(), levels: Levels::default(), branches: Slab::new() }
     }
 
     /// Number of filters.
@@ -200,15 +207,14 @@ impl<V> TopicTrie<V> {
     }
 
     fn child(&self, parent: u32, level: &mut Level<'_>) -> Option<u32> {
-        let Node { children, only, .. } = *self.node(parent);
-        if children == 0 {
-            return None;
+        match self.node(parent).children {
+            Children::None => None,
+            Children::One(only) => (self.levels.text(self.node(only).level) == level.text).then_some(only),
+            Children::Branch(branch) => {
+                let id = level.id.get_or_insert_with(|| self.levels.find(level.text));
+                self.branches.at(branch).get(id).copied()
+            }
         }
-        if only != NONE {
-            return (self.levels.text(self.node(only).level) == level.text).then_some(only);
-        }
-        let id = *level.id.get_or_insert_with(|| self.levels.find(level.text));
-        if id == NONE { None } else { self.edges.get(&edge(parent, id)).copied() }
     }
 
     /// Node of a filter, and whether the filter is that node's `#`.
@@ -247,16 +253,14 @@ impl<V> TopicTrie<V> {
         }
         let level = self.levels.acquire(level);
         let new = self.nodes.insert(Node::new(parent, level));
-        let Node { children, only, .. } = *self.node(parent);
-        if only != NONE {
-            self.edges.insert(edge(parent, self.node(only).level), only);
+        match self.node(parent).children {
+            Children::None => self.nodes.at_mut(parent).children = Children::One(new),
+            Children::One(only) => {
+                let both = [(self.node(only).level, only), (level, new)].into_iter().collect();
+                self.nodes.at_mut(parent).children = Children::Branch(self.branches.insert(both));
+            }
+            Children::Branch(branch) => drop(self.branches.at_mut(branch).insert(level, new)),
         }
-        if children > 0 {
-            self.edges.insert(edge(parent, level), new);
-        }
-        let parent = self.nodes.at_mut(parent);
-        parent.only = if parent.children == 0 { new } else { NONE };
-        parent.children += 1;
         new
     }
 
@@ -272,9 +276,15 @@ impl<V> TopicTrie<V> {
             if node.level == NONE {
                 parent.plus = NONE;
             } else {
-                parent.children -= 1;
-                if std::mem::replace(&mut parent.only, NONE) == NONE {
-                    self.edges.remove(&edge(node.parent, node.level));
+                match parent.children {
+                    Children::Branch(branch) if self.branches.at(branch).len() > 1 => {
+                        self.branches.at_mut(branch).remove(&node.level);
+                    }
+                    Children::Branch(branch) => {
+                        self.branches.remove(branch);
+                        parent.children = Children::None;
+                    }
+                    Children::One(_) | Children::None => parent.children = Children::None,
                 }
                 self.levels.release(node.level);
             }
@@ -322,10 +332,6 @@ fn levels_of<'a, 't>(
         count += 1;
     }
     inline.get_mut(..count).expect("only as many as fit were counted")
-}
-
-fn edge(node: u32, level: u32) -> u64 {
-    (u64::from(node) << 32) | u64::from(level)
 }
 
 /// The levels before a final `#`, and whether there is one.
