@@ -81,6 +81,8 @@ pub enum Action {
     },
     /// The route table is to be replaced whole: control was restored from a snapshot.
     RoutesReplaced(Vec<(TopicFilter, RouteTarget)>),
+    /// These nodes are down or removed, and no others: their routes are to be ignored.
+    Absent(Vec<NodeId>),
     /// The node holds its lease until this time; before the first, and after it has passed, it acknowledges nothing.
     LeaseUntil(core::time::Duration),
     /// The request for the lease with this number leaves now: what is read from clients from here on needs a later one.

@@ -70,6 +70,12 @@ pub const DISK_UNFIT_BELIEVED: Duration = Duration::from_secs(3);
 /// Bytes of commands in one entry. Bounds what one message between peers carries and what one apply does.
 pub const ENTRY_BYTES_MAX: usize = 1024 * 1024;
 
+/// The same for control. A route takes about 30 bytes of an entry, and several microseconds of every node's worker.
+pub const CONTROL_ENTRY_BYTES_MAX: usize = 64 * 1024;
+
+/// Control's leader proposes nothing while so much is uncommitted. It would all be applied in one turn, for which leases wait.
+pub const CONTROL_UNCOMMITTED_BYTES_MAX: usize = 2 * CONTROL_ENTRY_BYTES_MAX;
+
 /// Bytes from which an entry or a command is sent without a copy, and an entry that fills a frame stays in that frame's buffer. The shell
 /// gives such a frame a buffer of its own.
 pub const UNCOPIED_ENTRY_BYTES_MIN: usize = 64 * 1024;
@@ -103,8 +109,11 @@ pub const ROUTE_LINGER: Duration = Duration::from_secs(5);
 /// Such routes of a node, about 5 MiB besides the routes themselves. Further ones end with their connections.
 pub const ROUTES_LINGERING_MAX: usize = 100_000;
 
-/// How many of them end in one tick: a few milliseconds for each node's worker.
+/// How many routes of closed connections end in one tick: a few milliseconds for each node's worker.
 pub const ROUTES_ENDED_PER_TICK_MAX: usize = 1024;
+
+/// Filters that one tick checks for routes of dead incarnations. A million take 25 s.
+pub const FILTERS_SWEPT_PER_TICK_MAX: usize = 2048;
 
 /// Messages of a group that wait for one write, votes and answers to the leader. When full the oldest are dropped, as if they were lost
 /// on their way: while a disk hangs or is full for hours, an answer to every heartbeat would wait.

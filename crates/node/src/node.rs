@@ -29,6 +29,7 @@ mod parts;
 mod placement;
 mod retained;
 mod retained_bounds;
+mod route_sweep;
 mod shares;
 mod site;
 mod status;
@@ -231,6 +232,8 @@ pub struct Node {
     leader_hints: BTreeMap<GroupId, NodeId>,
     /// The clients connected here.
     connections: Connections,
+    /// The search for routes that dead incarnations have left.
+    route_sweep: route_sweep::RouteSweep,
     /// This node's lease from control. Without one it acknowledges nothing.
     lease: Lease,
     /// Up to which request for the lease the shell was last told that they are granted.
@@ -316,6 +319,7 @@ impl Node {
             outboxes: BTreeMap::new(),
             leader_hints: BTreeMap::new(),
             connections: Connections::default(),
+            route_sweep: route_sweep::RouteSweep::default(),
             lease: Lease::default(),
             granted_told: RequestNumber::default(),
             wills_routed: VecDeque::new(),
@@ -760,6 +764,7 @@ impl Node {
         }
         self.streams.values_mut().for_each(NodeStream::hurry);
         self.tick_local_routes(now);
+        self.tick_route_sweep();
         self.tick_lease(now);
         self.tick_retained(now);
         self.tick_bounds(now);
@@ -938,6 +943,7 @@ impl Node {
         if id == CONTROL {
             self.lease_table = Some(LeaseTable::new(now));
             self.losses.leadership_began();
+            self.review_routes();
             self.declare_lost(now);
             self.ask_site_lease_now(now);
         }

@@ -80,6 +80,8 @@ pub struct Routing {
     version: u64,
     /// Targets per filter, ordered, without duplicates, never empty.
     routes: TopicTrie<Vec<RouteTarget>>,
+    /// Nodes whose routes are ignored.
+    absent: Vec<NodeId>,
     /// Local subscriptions per filter, ordered by connection, one per connection, never empty.
     local: TopicTrie<Vec<LocalSubscription>>,
     /// As `routes`, of shared subscriptions.
@@ -157,6 +159,7 @@ impl Routing {
             partitions,
             version: 0,
             routes: TopicTrie::new(),
+            absent: Vec::new(),
             local: TopicTrie::new(),
             share_routes: ByShare::default(),
             share_members: ByShare::default(),
@@ -196,6 +199,12 @@ impl Routing {
         for (filter, target) in &routes {
             self.add_route(filter, *target);
         }
+        self.version += 1;
+    }
+
+    /// Ignores the routes to these nodes, and heeds those to all others.
+    pub fn set_absent(&mut self, nodes: Vec<NodeId>) {
+        self.absent = nodes;
         self.version += 1;
     }
 
@@ -267,11 +276,12 @@ impl Routing {
         targets.dedup();
         let mut partitions = Vec::new();
         let (mut nodes, mut nodes_qos0) = (Vec::new(), Vec::new());
+        let is_peer = |node| node != self.me && !self.absent.contains(&node);
         for target in targets {
             match target {
                 RouteTarget::Partition(group) => partitions.push(group),
-                RouteTarget::Node(node) if node != self.me => nodes.push(node),
-                RouteTarget::NodeQos0(node) if node != self.me => nodes_qos0.push(node),
+                RouteTarget::Node(node) if is_peer(node) => nodes.push(node),
+                RouteTarget::NodeQos0(node) if is_peer(node) => nodes_qos0.push(node),
                 RouteTarget::Node(_) | RouteTarget::NodeQos0(_) => {}
             }
         }
@@ -442,6 +452,8 @@ impl Routing {
         match targets.binary_search(&target) {
             Ok(_) => false,
             Err(at) => {
+                // Most filters have two targets, and the vector would grow to four.
+                targets.reserve_exact(1);
                 targets.insert(at, target);
                 true
             }

@@ -746,6 +746,17 @@ pub enum RouteTarget {
     NodeQos0(NodeId),
 }
 
+impl RouteTarget {
+    /// The node, unless it is a partition.
+    #[must_use]
+    pub fn node(self) -> Option<NodeId> {
+        match self {
+            Self::Node(node) | Self::NodeQos0(node) => Some(node),
+            Self::Partition(_) => None,
+        }
+    }
+}
+
 /// A node as control knows it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeRecord {

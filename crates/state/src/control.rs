@@ -3,7 +3,7 @@
 //! Owns: node identities and their status, placement, the route table, the definitions, telling partitions of dead nodes.
 //! Does not: notice that a node is dead (the leader's leases do) or choose a placement.
 //! Invariants: a node identity is given once; an incarnation that was declared dead stays dead; a node that is not
-//! live has no routes; every placement names known nodes that were not removed; no program takes part that does not
+//! live has no shared routes; every placement names known nodes that were not removed; no program takes part that does not
 //! speak the level in use; draining a node leaves every group a majority of nodes in service.
 //! Limits: none of its own; about 100 bytes per route. See: docs/formats/entry.md, docs/decisions/0031-duties-and-levels.md.
 
@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use quorate_codec::{Text, TopicFilter};
 
-use crate::command::{AdvertisedListener, Command, Duty, NodeRecord, RouteTarget};
+use crate::command::{AdvertisedListener, Command, Duty, NodeRecord};
 use crate::config::SessionLimits;
 use crate::definitions::{Definitions, Proposal};
 use crate::effect::{Effect, Reply};
@@ -28,6 +28,7 @@ mod history;
 mod plan;
 mod refound;
 mod removal;
+mod routes;
 mod site;
 mod targets;
 
@@ -120,6 +121,9 @@ pub const CONFIRMING_REQUESTS_LEVEL: u32 = 3;
 
 /// From this level on, partitions know `Command::Prefetch`.
 pub const PREFETCH_LEVEL: u32 = 3;
+
+/// From this level on, the routes of a dead incarnation stay until a node withdraws them.
+pub const ROUTE_SWEEP_LEVEL: u32 = 3;
 
 /// What is fixed when a cluster is bootstrapped.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -410,11 +414,6 @@ impl Control {
         self.placement.get(&group).map_or(&[], Vec::as_slice)
     }
 
-    /// All routes, in byte order of the filters.
-    pub fn routes(&self) -> impl Iterator<Item = (&TopicFilter, RouteTarget)> {
-        self.routes.iter().flat_map(|(filter, targets)| targets.iter().map(move |target| (filter, *target)))
-    }
-
     /// Control has no timers but the end of a backup's hold.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Timestamp> {
@@ -429,38 +428,6 @@ impl Control {
 
     fn refuse(&mut self, place: Place, why: &'static str, effects: &mut Vec<Effect>) {
         self.state.reply(place, Reply::refused(why), effects);
-    }
-
-    /// Whether a route leads to a node of the other site.
-    fn is_guests(&self, target: RouteTarget) -> bool {
-        self.is_guest && !matches!(target, RouteTarget::Partition(_))
-    }
-
-    fn route_add(&mut self, filter: &TopicFilter, target: RouteTarget, effects: &mut Vec<Effect>) {
-        if self.is_guests(target) {
-            return;
-        }
-        let filter = filter.copied();
-        if self.routes.entry(filter.clone()).or_default().insert(target) {
-            self.dirty_routes.insert(filter.clone());
-            effects.push(Effect::RouteChanged { filter, target, added: true });
-        }
-    }
-
-    fn route_remove(&mut self, filter: &TopicFilter, target: RouteTarget, effects: &mut Vec<Effect>) {
-        if self.is_guests(target) {
-            return;
-        }
-        let Some(targets) = self.routes.get_mut(filter) else { return };
-        if !targets.remove(target) {
-            return;
-        }
-        if targets.is_empty() {
-            self.routes.remove(filter);
-        }
-        let filter = filter.copied();
-        self.dirty_routes.insert(filter.clone());
-        effects.push(Effect::RouteChanged { filter, target, added: false });
     }
 
     fn node_up(&mut self, place: Place, record: &NodeRecord, effects: &mut Vec<Effect>) {
@@ -617,13 +584,7 @@ impl Control {
     /// Takes everything from an incarnation, and tells the partitions.
     fn declare_dead(&mut self, node: NodeId, incarnation: Incarnation, effects: &mut Vec<Effect>) {
         self.state.streams.down(node, incarnation);
-        for target in [RouteTarget::Node(node), RouteTarget::NodeQos0(node)] {
-            let with_target = self.routes.iter().filter(|(_, targets)| targets.contains(&target));
-            let filters: Vec<TopicFilter> = with_target.map(|(filter, _)| filter.clone()).collect();
-            for filter in filters {
-                self.route_remove(&filter, target, effects);
-            }
-        }
+        self.drop_routes_to(node, effects);
         // The partitions of a standby know only the other site's nodes.
         if !self.follows() {
             for partition in 1..=self.config.partitions {
@@ -787,7 +748,9 @@ impl Apply for Control {
             }
             Command::Site(command) => self.site_command(place, command, effects),
             Command::RouteAdd { filter, target } => self.route_add(&filter, target, effects),
-            Command::RouteRemove { filter, target } => self.route_remove(&filter, target, effects),
+            Command::RouteRemove { filter, target } => {
+                self.route_withdraw(place.stream, &filter, target, effects)
+            }
             Command::NodeUp { node } => self.node_up(place, &node, effects),
             Command::NodeJoin { node } => self.node_join(place, &node, effects),
             Command::NodeLost { node, incarnation } => self.declare_lost(node, incarnation, effects),

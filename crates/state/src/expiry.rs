@@ -55,6 +55,10 @@ impl SessionTimers {
         self.0.first().map(|timer| timer.0)
     }
 
+    pub(crate) fn first(&self) -> Option<SessionId> {
+        self.0.first().map(|timer| timer.1)
+    }
+
     /// Takes the first session that is due.
     pub(crate) fn pop_due(&mut self, now: Timestamp) -> Option<SessionId> {
         if self.next()? > now {

@@ -157,3 +157,10 @@ pub const PREFETCH_MAX: u16 = 32;
 
 /// Filters from which a session keeps the list that its last CONNECT got. The list takes each filter's bytes and 12 more.
 pub const KEPT_LIST_FILTERS_MIN: usize = 128;
+
+/// Expired sessions and their subscriptions after which an entry ends no further one: about a millisecond of the worker. None ends
+/// while control has yet to apply as many commands of the partition.
+pub const EXPIRED_AT_ONCE_MAX: u64 = 256;
+
+/// How long an expired session waits for control at most, so that a steady stream of SUBSCRIBEs cannot keep it.
+pub const EXPIRY_WAIT_MS_MAX: u64 = 60_000;

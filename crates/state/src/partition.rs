@@ -37,6 +37,7 @@ use crate::will::{DueWills, OwedWill};
 use crate::wire::Reader;
 
 mod checkpoint;
+mod expire;
 mod explain;
 mod fit;
 mod flow;
@@ -192,7 +193,7 @@ impl Partition {
     #[must_use]
     pub fn next_deadline(&self) -> Option<Timestamp> {
         let wills = [self.sessions.next_will(), self.parted.next()];
-        let timers = [self.sessions.next_end(), self.state.hold.ends(), self.taken.next_end()]
+        let timers = [self.next_expiry().map(|(at, _)| at), self.state.hold.ends(), self.taken.next_end()]
             .into_iter()
             .chain(wills);
         timers.flatten().min()
@@ -431,7 +432,7 @@ impl Partition {
     /// Ends a session at once, with its connection.
     fn evict(&mut self, id: SessionId, effects: &mut Vec<Effect>) {
         self.displace(id, effects);
-        if let Some(client_id) = self.sessions.get(id).map(|session| session.client_id.clone()) {
+        if let Some(client_id) = self.sessions.get(id).map(Session::client_text) {
             self.fire_parted_will(client_id.as_str(), effects);
         }
         self.end_session(id, DropReason::SessionEnded, effects);
@@ -446,7 +447,7 @@ impl Partition {
         };
         let reason = quorate_codec::ReasonCode::ADMINISTRATIVE_ACTION;
         effects.push(Effect::Close { owner, session: id, reason });
-        let (epoch, client_id) = (session.epoch, session.client_id.clone());
+        let (epoch, client_id) = (session.epoch, session.client_text());
         let will = self.sessions.take_will(id).map(OwedWill::from);
         self.will_owed(will.and_then(|will| will.client));
         self.displaced.insert(epoch, client_id, owner, will);
@@ -627,9 +628,7 @@ impl Apply for Partition {
     fn advance(&mut self, effects: &mut Vec<Effect>) {
         let now = self.state.now;
         self.fire_delayed_wills(effects);
-        while let Some(session) = self.sessions.pop_due(now) {
-            self.end_session(session, DropReason::SessionEnded, effects);
-        }
+        self.expire_sessions(effects);
         self.taken.sweep(now);
         while let Some(expired) = self.retained.pop_expired(now) {
             self.live.release(expired.message.index);
@@ -709,7 +708,7 @@ impl Apply for Partition {
 fn session_info(session: &Session) -> SessionInfo {
     SessionInfo {
         session: session.id,
-        client_id: session.client_id.clone(),
+        client_id: session.client_text(),
         principal: session.principal.name.clone(),
         identity: session.principal.clone(),
         epoch: session.epoch,

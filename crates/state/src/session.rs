@@ -9,6 +9,7 @@
 use std::collections::HashMap; // lookup only
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
+use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_codec::{Text, Thin};
@@ -54,7 +55,8 @@ pub(crate) enum Presence {
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Session {
     pub(crate) id: SessionId,
-    pub(crate) client_id: Text,
+    /// Shared with the table of clients.
+    pub(crate) client_id: Arc<str>,
     pub(crate) client_hash: u64,
     /// Whose it is.
     pub(crate) principal: Identity,
@@ -84,9 +86,14 @@ pub(crate) struct Session {
     pub(crate) stored: bool,
 }
 
-const _: () = assert!(size_of::<Session>() <= 320, "the allocator's next class has 384 bytes");
+const _: () = assert!(size_of::<Session>() < 320, "the allocator's next class has 384 bytes");
 
 impl Session {
+    /// A copy of its client identifier.
+    pub(crate) fn client_text(&self) -> Text {
+        Text::parse(&self.client_id).expect("it was made from a text")
+    }
+
     pub(crate) fn owner(&self) -> Option<Owner> {
         match self.presence {
             Presence::Online(owner) => Some(owner),
@@ -154,7 +161,7 @@ impl Session {
     }
 
     pub(crate) fn encode(&self, out: &mut BytesMut) {
-        put_text(out, self.client_id.as_str());
+        put_text(out, &self.client_id);
         put_text(out, self.principal.name.as_str());
         out.put_u64_le(self.epoch.0);
         match self.presence {
@@ -188,7 +195,7 @@ impl Session {
 
     pub(crate) fn decode(id: SessionId, content: &Bytes) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(content);
-        let client_id = reader.text()?.copied();
+        let client_id = reader.text()?;
         let name = reader.text()?.copied();
         let epoch = Epoch(reader.u64()?);
         let presence = if reader.flag()? {
@@ -214,7 +221,7 @@ impl Session {
             None => None,
         };
         reader.done()?;
-        let mut session = Self::new(id, client_id, Identity { name, voucher, issuer });
+        let mut session = Self::new(id, &client_id, Identity { name, voucher, issuer });
         session.epoch = epoch;
         session.presence = presence;
         session.receive_max = receive_max;
@@ -227,11 +234,11 @@ impl Session {
         Ok(session)
     }
 
-    pub(crate) fn new(id: SessionId, client_id: Text, principal: Identity) -> Self {
+    pub(crate) fn new(id: SessionId, client_id: &Text, principal: Identity) -> Self {
         Self {
             id,
             client_hash: client_hash(client_id.as_str()),
-            client_id,
+            client_id: client_id.as_str().into(),
             principal,
             epoch: Epoch(0),
             presence: Presence::Offline { since: Timestamp(0) },
@@ -285,7 +292,7 @@ impl DirtySessions {
 pub(crate) struct Sessions {
     /// Point lookups only.
     by_id: HashMap<SessionId, Box<Session>, NumberState>,
-    by_client: BTreeMap<Box<str>, SessionId>,
+    by_client: BTreeMap<Arc<str>, SessionId>,
     by_owner: BTreeMap<(NodeId, Incarnation), BTreeSet<SessionId>>,
     timers: SessionTimers,
     will_timers: SessionTimers,
@@ -348,8 +355,8 @@ impl Sessions {
         self.by_owner.keys().map(|(_, incarnation)| *incarnation).max()
     }
 
-    pub(crate) fn next_end(&self) -> Option<Timestamp> {
-        self.timers.next()
+    pub(crate) fn next_to_end(&self) -> Option<&Session> {
+        self.get(self.timers.first()?)
     }
 
     pub(crate) fn next_will(&self) -> Option<Timestamp> {
@@ -375,10 +382,6 @@ impl Sessions {
         before
     }
 
-    pub(crate) fn pop_due(&mut self, now: Timestamp) -> Option<SessionId> {
-        self.timers.pop_due(now)
-    }
-
     pub(crate) fn take_dirty(&mut self) -> BTreeSet<SessionId> {
         self.dirty.take()
     }
@@ -386,7 +389,7 @@ impl Sessions {
     /// Adds a session with whatever presence it has.
     pub(crate) fn insert(&mut self, session: Session) {
         let id = session.id;
-        self.by_client.insert(session.client_id.as_str().into(), id);
+        self.by_client.insert(Arc::clone(&session.client_id), id);
         self.link(id, session.schedule());
         self.by_id.insert(id, Box::new(session));
     }
@@ -394,7 +397,7 @@ impl Sessions {
     /// Takes a session out of all tables.
     pub(crate) fn remove(&mut self, id: SessionId) -> Option<Box<Session>> {
         let session = self.by_id.remove(&id)?;
-        self.by_client.remove(session.client_id.as_str());
+        self.by_client.remove(&session.client_id);
         self.unlink(id, session.schedule());
         self.dirty.0.remove(&id);
         Some(session)
@@ -456,7 +459,7 @@ impl Sessions {
         let mut owned = 0;
         let mut wills = 0;
         for session in self.iter_by_id() {
-            assert_eq!(self.by_client.get(session.client_id.as_str()), Some(&session.id));
+            assert_eq!(self.by_client.get(&session.client_id), Some(&session.id));
             if let Some(owner) = session.owner() {
                 let listed = self.by_owner.get(&(owner.node, owner.incarnation));
                 assert!(

@@ -634,6 +634,8 @@ impl Group {
         let unpersisted = self.unpersisted.iter().filter(|ready| ready.last_entry.is_some());
         self.leading.is_some()
             && unpersisted.count() < limits::UNPERSISTED_ENTRIES_MAX
+            && (self.id != CONTROL
+                || self.raw.raft.uncommitted_size() < limits::CONTROL_UNCOMMITTED_BYTES_MAX)
             && !self.transferring()
             && self.refused_at.is_none_or(|at| now.saturating_sub(at) >= limits::TICK)
     }
@@ -688,7 +690,9 @@ impl Group {
             return Err(leader_commands);
         }
         let mut builder = BatchBuilder::new(stamp);
-        for (stream, first, confirmed, commands) in leading.intake.take(limits::ENTRY_BYTES_MAX) {
+        let bytes_max =
+            if self.id == CONTROL { limits::CONTROL_ENTRY_BYTES_MAX } else { limits::ENTRY_BYTES_MAX };
+        for (stream, first, confirmed, commands) in leading.intake.take(bytes_max) {
             builder.segment(stream, first, confirmed, commands.len(), &commands);
         }
         for command in &leader_commands {

@@ -3,12 +3,12 @@
 //! Owns: which connection holds which session, what it waits for, and the direct routes of its filters.
 //! Does not: speak MQTT; see [`crate::Client`].
 //! Invariants: an entry exists from `ClientRequest::Connect` to `ClientRequest::Closed`; a filter's count equals the
-//! number of connections that subscribe to it here with the same target, and of its places in `lingering`.
+//! number of connections that subscribe to it here with the same target, and of its places in `lingering` and `overdue`.
 //! Limits: bounded by the listener's limit of connections.
 
 use core::time::Duration;
 use std::collections::HashMap; // lookup only
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use quorate_codec::{PacketId, ReasonCode, Thin, TopicFilter};
 use quorate_connection::Deadline;
@@ -154,6 +154,8 @@ pub(super) struct Connections {
     pub(super) all: BTreeMap<ConnId, Box<Connection>>,
     pub(super) routes: HashMap<(TopicFilter, RouteTarget), LocalRoute>,
     pub(super) lingering: Lingering,
+    /// Filters of closed connections that still count only because control was busy.
+    pub(super) overdue: VecDeque<(TopicFilter, RouteTarget)>,
     /// Large sessions that were just resumed, and whose filters are not in `routes` yet.
     pub(super) unrouted: Vec<(ConnId, SubscriptionList)>,
     /// A turn has ended since then.
@@ -207,6 +209,7 @@ impl Connections {
         }
         self.awaited.clear();
         self.routes.clear();
+        self.overdue.clear();
         self.unrouted.clear();
         self.lingering = Lingering::default();
         self.subscribes = Subscribes::default();

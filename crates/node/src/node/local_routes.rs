@@ -1,9 +1,10 @@
 //! The routes that lead direct messages to this node.
 //!
 //! Owns: when this node announces a route to control, and when it withdraws one. Does not: hold the table; see `routing`.
-//! Invariants: a route is announced while a connection here has its filter. Only routes of QoS 0 outlive their connections: a message
+//! Invariants: a route is announced while a connection here has its filter. All but shared routes may outlive their connections: a message
 //! that follows one finds no subscriber here, as it would have found none elsewhere.
-//! Limits: `ROUTE_LINGER`, `ROUTES_LINGERING_MAX`, `ROUTES_ENDED_PER_TICK_MAX`.
+//! Limits: `ROUTE_LINGER`, `ROUTES_LINGERING_MAX`, `ROUTES_ENDED_PER_TICK_MAX`; each new subscription ends one that is overdue.
+//! See: docs/decisions/0074-routes-end-in-steps.md.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -15,8 +16,11 @@ use quorate_state::{CONTROL, ConnId, NodeId, StreamId, StreamSeq, SubscriptionLi
 use super::Node;
 use super::barrier::Announcement;
 use super::clients::Op;
-use super::connection::{Connection, LocalRoute};
-use crate::limits::{RESUMED_AT_ONCE_MAX, ROUTE_LINGER, ROUTES_ENDED_PER_TICK_MAX, ROUTES_LINGERING_MAX};
+use super::connection::{Connection, Connections, LocalRoute};
+use crate::limits::{
+    CONTROL_ENTRY_BYTES_MAX, RESUMED_AT_ONCE_MAX, ROUTE_LINGER, ROUTES_ENDED_PER_TICK_MAX,
+    ROUTES_LINGERING_MAX,
+};
 
 impl Node {
     /// Counts a subscription's filter for a connection; announces the route when it is the node's first. Gives the
@@ -107,6 +111,8 @@ impl Node {
         for (filter, target) in filters {
             if target == RouteTarget::NodeQos0(self.id) && staying.len() < room {
                 staying.push(filter);
+            } else if self.control_is_busy() && !filter.is_shared() {
+                self.connections.overdue.push_back((filter, target));
             } else {
                 self.drop_local_route(filter, target);
             }
@@ -114,14 +120,29 @@ impl Node {
         self.connections.lingering.push((self.now + ROUTE_LINGER, conn), client, staying);
     }
 
+    /// Whether this node has a full entry for control already. What nobody waits for should not add to that.
+    pub(super) fn control_is_busy(&self) -> bool {
+        self.streams.get(&CONTROL).is_some_and(|stream| stream.bytes() >= CONTROL_ENTRY_BYTES_MAX)
+    }
+
     pub(super) fn tick_local_routes(&mut self, now: Duration) {
+        let qos0 = RouteTarget::NodeQos0(self.id);
         for _ in 0..ROUTES_ENDED_PER_TICK_MAX {
-            let Some(filter) = self.connections.lingering.pop_due(now) else { return };
-            self.drop_local_route(filter, RouteTarget::NodeQos0(self.id));
+            if self.control_is_busy() {
+                return;
+            }
+            let Connections { overdue, lingering, .. } = &mut self.connections;
+            let next = overdue.pop_front().or_else(|| Some((lingering.pop_due(now)?, qos0)));
+            let Some((filter, target)) = next else { return overdue.shrink_to_fit() };
+            self.drop_local_route(filter, target);
         }
     }
 
     fn count_local_route(&mut self, filter: TopicFilter, target: RouteTarget) -> StreamSeq {
+        // However fast clients come and go, no more are counted than were once in use together.
+        if let Some((filter, target)) = self.connections.overdue.pop_front() {
+            self.drop_local_route(filter, target);
+        }
         let route = (filter, target);
         if let Some(known) = self.connections.routes.get_mut(&route) {
             known.count += 1;

@@ -216,6 +216,7 @@ impl Node {
     /// Control has changed: what does it mean for this node?
     pub(super) fn heed_control(&mut self) {
         self.preferred = self.control().map(preferred_leaders).unwrap_or_default();
+        self.review_routes();
         let level = self.control().map_or(0, quorate_state::Control::level);
         if level > LEVEL {
             return self.stop(&format!(

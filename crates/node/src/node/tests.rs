@@ -18,6 +18,7 @@ use crate::action::LogRecord;
 use crate::consensus::log::StoredEntry;
 use crate::edge::{ClientEvent, ClientRequest, ConnectRequest, PublishOutcome};
 use crate::lease_requests::LeaseRequests;
+use crate::routing::Routing;
 
 mod catch_up;
 mod checkpoints;
@@ -35,6 +36,7 @@ mod quiet;
 mod refused;
 mod replay;
 mod retained;
+mod route_sweep;
 mod shares;
 mod takeover;
 mod wills;
@@ -83,6 +85,7 @@ struct Member {
     events: BTreeMap<ConnId, Vec<ClientEvent>>,
     /// The nodes that the shell was last told to link to.
     peers: Vec<NodeId>,
+    routing: Routing,
     lease_until: Duration,
     requests: LeaseRequests,
     /// Of the definitions, as the shell was told.
@@ -183,6 +186,7 @@ fn member(config: NodeConfig, groups: Vec<RestoredGroup>, now: Duration) -> Memb
     let source: Arc<dyn LogSource> = Arc::clone(&log) as Arc<dyn LogSource>;
     let node = Node::new(config, groups, source, now).unwrap();
     Member {
+        routing: Routing::new(node.id(), cluster_config().partitions),
         node,
         log,
         events: BTreeMap::new(),
@@ -300,6 +304,11 @@ impl World {
                 },
                 Action::Definitions(update) => member.revision = update.revision,
                 Action::Peers(peers) => member.peers = peers.iter().map(|peer| peer.node).collect(),
+                Action::Route { filter, target, added } => {
+                    member.routing.route_changed(&filter, target, added)
+                }
+                Action::RoutesReplaced(routes) => member.routing.replace_routes(routes),
+                Action::Absent(nodes) => member.routing.set_absent(nodes),
                 Action::LeaseUntil(until) => member.lease_until = until,
                 Action::LeaseRequested(number) => member.requests.sent = number,
                 Action::LeaseGranted(number) => member.requests.granted = number,

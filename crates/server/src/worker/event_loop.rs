@@ -323,6 +323,7 @@ impl Worker {
                 }
             }
             Action::RoutesReplaced(routes) => self.context.router.routing.write().replace_routes(routes),
+            Action::Absent(nodes) => self.context.router.routing.write().set_absent(nodes),
             Action::LeaseUntil(until) => {
                 let now = self.context.clock.now();
                 let mut lease = self.context.lease.state.write();

@@ -241,6 +241,7 @@ impl Sites {
                 process.edge.routing.route_changed(&filter, target, added)
             }
             Action::RoutesReplaced(routes) => process.edge.routing.replace_routes(routes),
+            Action::Absent(nodes) => process.edge.routing.set_absent(nodes),
             Action::LeaseUntil(until) => process.edge.lease = (until, process.node.incarnation()),
             Action::LeaseRequested(number) => process.edge.requests.sent = number,
             Action::LeaseGranted(number) => {

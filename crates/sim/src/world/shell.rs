@@ -245,6 +245,7 @@ impl World {
             }
             Action::Route { filter, target, added } => process.routing.route_changed(&filter, target, added),
             Action::RoutesReplaced(routes) => process.routing.replace_routes(routes),
+            Action::Absent(nodes) => process.routing.set_absent(nodes),
             Action::LeaseUntil(until) => {
                 process.lease_until = until;
                 // A lease that is given up ends at zero, and is no sign of a majority.

@@ -366,7 +366,9 @@ impl Control {
         })
     }
 
-    pub(super) fn is_live(&self, node: NodeId) -> bool {
+    /// Whether a node is live, in whichever incarnation.
+    #[must_use]
+    pub fn is_live(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(|node| node.status == NodeStatus::Live)
     }
 

@@ -1,7 +1,7 @@
 //! Control: membership, placement and routes, command by command.
 
 use super::*;
-use crate::command::{LeaderCommand, Removal};
+use crate::command::{LeaderCommand, Removal, RouteTarget};
 use crate::config::PartitionConfig;
 use crate::ids::StreamSeq;
 use crate::machine::Machine;
@@ -66,8 +66,9 @@ fn routes_are_a_set() {
 }
 
 #[test]
-fn node_lost_takes_its_routes_and_tells_every_partition() {
+fn node_lost_at_level_2_takes_its_routes_and_tells_every_partition() {
     let mut group = live(3);
+    group.machine.level = 2;
     let target = RouteTarget::Node(NodeId(2));
     let low = RouteTarget::NodeQos0(NodeId(2));
     group.run(&[
@@ -90,6 +91,25 @@ fn node_lost_takes_its_routes_and_tells_every_partition() {
     assert_eq!(group.machine.routes().count(), 1);
     assert_eq!(group.one(lost), []);
     group.machine.check();
+}
+
+#[test]
+fn lost_node_keeps_all_but_its_shared_routes_and_others_withdraw_them_only_while_it_is_away() {
+    let mut group = live(3);
+    group.machine.level = ROUTE_SWEEP_LEVEL;
+    let target = RouteTarget::Node(NodeId(2));
+    let withdraw = |group: &mut Driven<Control>, by: u64, name: &str| {
+        let stream = crate::StreamId::Node(NodeId(by), Incarnation(2));
+        group.run_from(stream, &[Command::RouteRemove { filter: filter(name), target }]);
+        group.machine.routes().map(|(filter, _)| filter.as_str().to_owned()).collect::<Vec<_>>()
+    };
+    group.run(&["#", "$share/g/a", "a", "b"].map(|name| Command::RouteAdd { filter: filter(name), target }));
+    group.one(Command::NodeLost { node: NodeId(2), incarnation: Incarnation(1) });
+    assert_eq!(withdraw(&mut group, 3, "a"), ["#", "b"]);
+    group
+        .one(Command::NodeUp { node: NodeRecord { level: ROUTE_SWEEP_LEVEL, ..node_record(2, "n2", 2, 2) } });
+    assert_eq!(withdraw(&mut group, 3, "b"), ["#", "b"]);
+    assert_eq!(withdraw(&mut group, 2, "b"), ["#"]);
 }
 
 #[test]

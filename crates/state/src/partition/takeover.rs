@@ -43,6 +43,7 @@ impl Partition {
         will: Option<(u32, MessageView<'_>)>,
         effects: &mut Vec<Effect>,
     ) {
+        self.expire_session_of(connect.client_id.as_str(), effects);
         let known = self.sessions.by_client(connect.client_id.as_str());
         let is_worker = connect.principal.voucher == Voucher::Flow;
         if is_worker && known.is_none_or(|session| session.flow.is_none()) {
@@ -87,7 +88,7 @@ impl Partition {
                 Found::Resumed(_) => session.will.is_some_and(|will| will.delay_s == 0),
                 Found::Nothing | Found::Replaced(_) => true,
             };
-            let (id, epoch, client_id) = (session.id, session.epoch, session.client_id.clone());
+            let (id, epoch, client_id) = (session.id, session.epoch, session.client_text());
             let will = if fires { self.sessions.take_will(id).map(OwedWill::from) } else { None };
             self.will_owed(will.and_then(|will| will.client));
             self.displaced.insert(epoch, client_id, owner, will);
@@ -136,7 +137,7 @@ impl Partition {
     ) -> SessionId {
         self.last_session = SessionId(self.last_session.0 + 1);
         let id = self.last_session;
-        let mut session = Session::new(id, client_id.copied(), own_identity(principal));
+        let mut session = Session::new(id, client_id, own_identity(principal));
         session.durable = expiry != SessionExpiry::AtClose;
         session.expiry = expiry;
         session.presence = Presence::Offline { since: self.state.now };

@@ -12,6 +12,7 @@ use crate::testing::*;
 
 mod deferred;
 mod exactly_once;
+mod expire;
 mod explain;
 mod fit;
 mod flow;

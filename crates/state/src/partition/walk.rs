@@ -26,7 +26,7 @@ impl<'a> SessionRef<'a> {
     /// Client identifier.
     #[must_use]
     pub fn client_id(&self) -> &'a str {
-        self.session.client_id.as_str()
+        &self.session.client_id
     }
 
     /// Its number.

@@ -108,7 +108,7 @@ impl Partition {
         let now = self.state.now;
         let until = Timestamp(now.0.saturating_add(RETURN_MS));
         let due = will_due(now, will.delay_s, session_end(now, session.expiry)).max(until);
-        let client_id = session.client_id.clone();
+        let client_id = session.client_text();
         self.sessions.take_will(id);
         if let Some(before) = self.parted.insert(client_id, PartedWill { owed: will.into(), until, due }) {
             self.will_is_due(before.owed, effects);

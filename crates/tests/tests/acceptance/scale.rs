@@ -1,16 +1,18 @@
 //! Ten times the usual size: everything still works, and the figures show what it costs. See: docs/benchmarks.md, "Scale".
 #![allow(clippy::print_stdout)]
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use quorate_tests::Cluster;
 use quorate_tests::raw::{Connect, Packet, Raw, publish_bytes, subscribe_bytes};
+use quorate_tests::{Cluster, wait_at_most};
 
 /// Clients that create sessions at once.
 const CLIENTS: usize = 50;
 const FILTERS_PER_SESSION: usize = 10;
 /// Publishes that are sent together.
 const BURST: usize = 1000;
+/// How long the cluster is watched after a change, for the work that follows it.
+const AFTERMATH: Duration = Duration::from_secs(4);
 /// Reason code: a limit is reached.
 const QUOTA_EXCEEDED: u8 = 0x97;
 
@@ -32,6 +34,31 @@ impl Run {
         let begin = Instant::now();
         let result = work(&mut self.cluster);
         self.line += &format!(" {what} {:.1} ms;", begin.elapsed().as_secs_f64() * 1000.0);
+        result
+    }
+
+    /// Notes the longest wait of a publisher on the second node, during some work and after it. All its messages must arrive.
+    fn watch<T: Send>(&mut self, what: &str, work: impl FnOnce(&mut Cluster) -> T + Send) -> T {
+        let (mut subscriber, _) = connect(&self.cluster, 1, &Connect::durable("watcher"));
+        subscriber.subscribe("watched").unwrap();
+        let (mut publisher, _) = connect(&self.cluster, 1, &Connect::transient("bystander"));
+        let (mut gap, mut worked_at) = (Duration::ZERO, Instant::now());
+        let result = std::thread::scope(|scope| {
+            let working = scope.spawn(|| work(&mut self.cluster));
+            while worked_at.elapsed() < AFTERMATH {
+                let begin = Instant::now();
+                publisher.publish_acked("watched", what.as_bytes(), false).unwrap();
+                assert_eq!(subscriber.receive().unwrap().payload, what.as_bytes());
+                gap = gap.max(begin.elapsed());
+                assert!(publisher.read_within(Duration::from_millis(10)).unwrap().is_none());
+                if !working.is_finished() {
+                    worked_at = Instant::now();
+                }
+            }
+            working.join().unwrap()
+        });
+        subscriber.disconnect().unwrap();
+        self.line += &format!(" {what} {} ms;", gap.as_millis());
         result
     }
 
@@ -174,6 +201,50 @@ fn session_takes_ten_thousand_filters_and_refuses_one_more() {
         let (mut raw, present) = run.time("resume", |cluster| connect(cluster, 0, &session));
         assert!(present);
         assert_eq!(raw.receive().unwrap().topic, filter(count - 1));
+        run.end();
+    }
+}
+
+#[test]
+#[ignore = "minutes long; see CONTRIBUTING.md"]
+fn messages_flow_while_clients_with_a_million_filters_lose_a_node_leave_and_expire() {
+    let session = |number: usize| Connect { expiry_s: 10, ..Connect::durable(&format!("gateway-{number}")) };
+    let filter = |number: usize, part: usize| format!("plant/{}/{}", number * 100 + part / 10, part % 10);
+    for count in [100, 1000] {
+        let mut run = Run::start("gateways", count);
+        let mut gateways: Vec<Raw> = run.watch("subscribe", |cluster| {
+            let open = |number| {
+                let (mut raw, _) = connect(cluster, number, &session(number));
+                assert_eq!(subscribe(&mut raw, (0..1000).map(|part| filter(number, part))), 1);
+                raw
+            };
+            (0..count).map(open).collect()
+        });
+        run.weigh("filled");
+        run.watch("kill", |cluster| cluster.kill(0).unwrap());
+        run.watch("reconnect", |cluster| {
+            for (number, raw) in gateways.iter_mut().enumerate().step_by(3) {
+                *raw = Raw::open(cluster.node(1 + number % 2).mqtt_port).unwrap();
+                raw.send(&session(number).encode()).unwrap();
+            }
+            for raw in gateways.iter_mut().step_by(3) {
+                assert!(matches!(raw.read().unwrap(), Some(Packet::Connack { reason: 0, present: true })));
+            }
+        });
+        run.watch("restart", |cluster| cluster.restart(0).and_then(|()| cluster.wait_ready(0)).unwrap());
+        // QoS 0 follows the routes to nodes, which have changed.
+        let (mut publisher, _) = connect(&run.cluster, 0, &Connect::transient("publisher"));
+        for (number, raw) in gateways.iter_mut().enumerate() {
+            publisher.send(&publish_bytes(&filter(number, 999), b"on", false, None)).unwrap();
+            assert_eq!(raw.receive().unwrap().topic, filter(number, 999));
+        }
+        run.watch("leave", |_| drop(gateways));
+        run.watch("expire", |cluster| {
+            let of_node =
+                |place| cluster.metric(place, "quorate_subscriptions").unwrap().values().sum::<f64>();
+            let have_ended = || (0..3).all(|place| of_node(place) <= 1.0).then_some(());
+            wait_at_most(Duration::from_secs(120), "the sessions to expire", have_ended).unwrap();
+        });
         run.end();
     }
 }
