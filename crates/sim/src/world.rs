@@ -135,8 +135,10 @@ pub struct World {
     network: Network,
     clients: Vec<ModelClient>,
     pipes: BTreeMap<Conn, Pipe>,
-    /// When the lease of each node was last prolonged: until then a majority has heard it.
+    /// When the lease of each node was last prolonged while no cut lay between it and a leader: until then all groups have heard it.
     heard: BTreeMap<NodeId, Duration>,
+    /// The place of the node that last began to lead each group.
+    leaders: BTreeMap<GroupId, usize>,
     last_conn: u64,
     history: History,
     random: Random,
@@ -187,6 +189,7 @@ impl World {
             clients,
             pipes: BTreeMap::new(),
             heard: BTreeMap::new(),
+            leaders: BTreeMap::new(),
             last_conn: 0,
             history,
             random,

@@ -249,7 +249,9 @@ impl World {
             Action::LeaseUntil(until) => {
                 process.lease_until = until;
                 // A lease that is given up ends at zero, and is no sign of a majority.
-                if !until.is_zero() {
+                if !until.is_zero()
+                    && self.leaders.values().all(|leader| self.network.is_open(place, *leader))
+                {
                     self.heard.insert(process.node.id(), self.now);
                 }
                 process.lease_incarnation = process.node.incarnation();
