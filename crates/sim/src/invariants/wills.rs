@@ -175,9 +175,13 @@ impl Dying {
     }
 
     fn node_ended(&mut self, at: Duration, held: bool, heard: Duration) {
-        self.last_heard.get_or_insert(heard);
+        // A node that stood still may die long after it was declared dead. The will has waited since the declaration.
+        if self.last_heard.is_some() {
+            return;
+        }
+        self.last_heard = Some(heard);
         if held && !self.said && self.seen.is_none() {
-            self.by_cluster.get_or_insert(at);
+            self.by_cluster = Some(at);
         }
     }
 
