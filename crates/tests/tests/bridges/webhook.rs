@@ -273,7 +273,8 @@ fn wrong_token_keeps_the_backlog_and_no_secret_is_shown() {
 #[test]
 fn refused_batch_is_halved_until_the_bad_messages_are_found() {
     let plant = Plant::start("webhook-batch");
-    let is_refused = |request: &Request| request.text().contains("bad");
+    // The space matters: each entry has the cluster's random identity, whose hexadecimal digits can spell "bad".
+    let is_refused = |request: &Request| request.text().contains("bad ");
     let server =
         Server::start(
             move |request, _| {
