@@ -13,6 +13,7 @@ pub mod action;
 mod bytes_io;
 pub mod client;
 pub mod consensus;
+mod copies;
 pub mod durable;
 pub mod edge;
 pub mod event;

@@ -138,6 +138,10 @@ pub const UNCOMMITTED_BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// Bytes of entries applied before Raft is looked at again.
 pub const APPLY_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
+/// Copies of messages that all partitions together make in one step, each an equal part. A copy takes a worker about 0.3 µs, and
+/// several times that if it is delivered at once.
+pub const COPIES_PER_STEP_MAX: u64 = 128 * 1024;
+
 /// Committed entries that a replica may have to apply and still count as caught up: what is underway in a busy cluster, as
 /// for a rolling restart.
 pub const APPLY_LAG_ENTRIES_MAX: u64 = 1000;
@@ -256,6 +260,12 @@ pub const CHECKPOINT_ENTRIES: u64 = 16_384;
 /// Changed routes, subscriptions and retained topics of a group after which it is checkpointed. The worker encodes them in one turn, and
 /// the hundreds of thousands that fit in `CHECKPOINT_LOG_BYTES` would cost it its lease.
 pub const CHECKPOINT_RECORDS: usize = 16_384;
+
+/// Copies of messages after which a partition is checkpointed. Each one that is still queued takes 23 bytes there, and none in the log.
+pub const CHECKPOINT_COPIES: u64 = 1024 * 1024;
+
+/// Bytes of checkpoints from which further groups wait for the next tick. Under an even load, all are due together.
+pub const CHECKPOINT_BYTES_PER_TICK_MAX: usize = 512 * 1024;
 
 /// Decided changes of the definitions that wait for the barrier; with one more, the oldest is never answered. 100 bytes each.
 pub const DEFINITION_ANSWERS_MAX: usize = 1024;

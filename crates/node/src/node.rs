@@ -9,6 +9,7 @@
 //! See: ARCHITECTURE.md, docs/decisions/0006-threads-and-runtime.md.
 
 mod barrier;
+mod broadcasts;
 mod clients;
 mod connection;
 mod definitions;
@@ -103,6 +104,8 @@ pub struct NodeConfig {
     pub seed: u64,
     /// Memory that it may hold.
     pub memory: MemoryShares,
+    /// [`limits::COPIES_PER_STEP_MAX`]; tests take less, to reach it with few sessions.
+    pub copies_per_step_max: u64,
     /// Set if the cluster is to be one of two sites.
     pub site: Option<SiteConfig>,
 }
@@ -226,6 +229,10 @@ pub struct Node {
     peers_up: BTreeSet<NodeId>,
     /// This node's commands that are not applied yet, by destination.
     streams: BTreeMap<GroupId, NodeStream<Op>>,
+    /// Publishes that wait for their turn in those streams.
+    broadcasts: broadcasts::Broadcasts,
+    /// The partition that last used up the copies of a turn. Those after it come first in the next.
+    copied_last: GroupId,
     /// As leader: how far each outbox is sent, by source and destination.
     outboxes: BTreeMap<(GroupId, GroupId), OutboxStream>,
     /// The last known leader of each group, used where this node has no voter.
@@ -316,6 +323,8 @@ impl Node {
             to_self: VecDeque::new(),
             peers_up: BTreeSet::new(),
             streams: BTreeMap::new(),
+            broadcasts: broadcasts::Broadcasts::default(),
+            copied_last: CONTROL,
             outboxes: BTreeMap::new(),
             leader_hints: BTreeMap::new(),
             connections: Connections::default(),
@@ -541,8 +550,10 @@ impl Node {
         if self.connections.unrouted_is_due {
             self.route_resumed();
         }
+        self.turn.copies_left = self.copies_per_step();
         // Each pass may hand this node messages to itself.
         for _ in 0..limits::PASSES_PER_TURN_MAX {
+            self.release_broadcasts();
             self.send_streams(now);
             self.request_awaited_lease(now);
             self.deliver_to_self(now);
@@ -550,10 +561,8 @@ impl Node {
             self.turn_site(now);
             self.start_rounds();
             self.move_barrier();
-            let wall = self.wall_time_for_pass();
-            for group in self.groups.awake_mut() {
-                group.collect(now, wall, &mut self.turn);
-            }
+            let is_last = self.turn.copies_left == 0;
+            self.collect(now);
             self.tell_time_news();
             self.finish_pass(now);
             if !self.has_work_for_a_pass() {
@@ -564,10 +573,28 @@ impl Node {
                 self.groups.settle();
                 break;
             }
+            if is_last {
+                break;
+            }
         }
         self.connections.unrouted_is_due = !self.connections.unrouted.is_empty();
         self.tell_granted();
         self.emit();
+    }
+
+    /// Takes what Raft has ready, from control first, and from the partitions in rotation.
+    fn collect(&mut self, now: Duration) {
+        let (wall, last) = (self.wall_time_for_pass(), self.copied_last);
+        for first in [true, false] {
+            let is_next = |group: &&mut Group| first == (group.id() == CONTROL || group.id() > last);
+            for group in self.groups.awake_mut().filter(is_next) {
+                let had_copies = self.turn.copies_left > 0;
+                group.collect(now, wall, &mut self.turn);
+                if had_copies && self.turn.copies_left == 0 {
+                    self.copied_last = group.id();
+                }
+            }
+        }
     }
 
     /// Whether another turn would do something although nothing has happened since the last: the shell is to call it as soon as it has
@@ -579,6 +606,7 @@ impl Node {
     fn has_work_for_a_pass(&self) -> bool {
         !self.to_self.is_empty()
             || self.groups.awake().any(Group::has_work)
+            || self.broadcasts_waiting()
             || self.streams_waiting(self.now)
             || self.proposals_waiting(self.now)
             || self.rounds_waiting()
@@ -610,11 +638,12 @@ impl Node {
     /// Too much waits for groups to apply it: hand over no more client requests until this is false again.
     pub fn congested(&self) -> bool {
         let memory = &self.config.memory;
-        let mut all = 0_usize;
-        self.streams.values().any(|stream| {
-            all = all.saturating_add(stream.bytes());
-            stream.bytes() >= memory.stream_bytes_max || all >= memory.streams_bytes_max
-        })
+        let mut all = self.broadcasts.bytes();
+        all >= memory.stream_bytes_max
+            || self.streams.values().any(|stream| {
+                all = all.saturating_add(stream.bytes());
+                stream.bytes() >= memory.stream_bytes_max || all >= memory.streams_bytes_max
+            })
     }
 
     /// Whether the shell was told to install a snapshot of the group and has not reported that it did.
@@ -778,11 +807,23 @@ impl Node {
         self.tick_times(now);
         self.tick_site(now);
         self.tick_outboxes();
-        let due: Vec<GroupId> =
-            self.groups.values().filter(|group| group.checkpoint_due()).map(Group::id).collect();
-        for group in due {
-            let action = self.groups.get_mut(&group).and_then(Group::take_checkpoint);
+        self.tick_checkpoints();
+    }
+
+    fn tick_checkpoints(&mut self) {
+        let mut bytes = 0;
+        for group in self.groups.values_mut().filter(|group| group.checkpoint_due()) {
+            let action = group.take_checkpoint();
+            if let Some(Action::Checkpoint { changes, .. }) = &action {
+                bytes += changes
+                    .iter()
+                    .map(|(key, value)| key.len() + value.as_ref().map_or(0, Vec::len))
+                    .sum::<usize>();
+            }
             self.actions.extend(action);
+            if bytes >= limits::CHECKPOINT_BYTES_PER_TICK_MAX {
+                break;
+            }
         }
     }
 

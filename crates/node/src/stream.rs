@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use quorate_state::{Awaited, NodeId, Reply, StreamId, StreamSeq};
 
+use crate::copies::Budget;
 use crate::durable::Durable;
 
 /// Bytes of commands in one `StreamAppend`.
@@ -61,6 +62,7 @@ pub struct NodeStream<Op> {
     /// The last command that is worth a piece of its own. Later ones leave with the next piece.
     due: u64,
     queue: VecDeque<(Bytes, Op)>,
+    copies: Budget,
     bytes: usize,
     target: Option<NodeId>,
     progress_at: Duration,
@@ -73,6 +75,7 @@ impl<Op> Default for NodeStream<Op> {
             applied: 0,
             sent: 0,
             due: 0,
+            copies: Budget::default(),
             queue: VecDeque::new(),
             bytes: 0,
             target: None,
@@ -100,6 +103,16 @@ impl<Op> NodeStream<Op> {
     /// Lets all commands leave.
     pub fn hurry(&mut self) {
         self.due = self.applied + self.queue.len() as u64;
+    }
+
+    /// Counts the copies that the last command will make.
+    pub fn charge(&mut self, copies: u64, step: u64) {
+        self.copies.charge(copies, self.applied + self.queue.len() as u64, step);
+    }
+
+    /// Whether a step of copies is underway, so that further broadcasts should wait.
+    pub fn is_copying(&self) -> bool {
+        self.copies.is_spent(self.applied)
     }
 
     /// Bytes of commands not yet applied.
@@ -415,8 +428,12 @@ impl Intake {
 
     /// Takes commands out for one entry: a share of each stream, together at most `bytes_max`, or one command that is
     /// larger. Begins after the stream that came last the time before, so that each has its turn. Gives stream, first
-    /// sequence, confirmed position and commands.
-    pub fn take(&mut self, bytes_max: usize) -> Vec<(StreamId, StreamSeq, StreamSeq, Vec<Bytes>)> {
+    /// sequence, confirmed position and commands. `admits` sees each command that fits, and can end the entry before it.
+    pub fn take(
+        &mut self,
+        bytes_max: usize,
+        mut admits: impl FnMut(&Bytes) -> bool,
+    ) -> Vec<(StreamId, StreamSeq, StreamSeq, Vec<Bytes>)> {
         let waiting = self.streams.iter().filter(|(_, entry)| !entry.queue.is_empty());
         let mut order: Vec<StreamId> = waiting.map(|(stream, _)| *stream).collect();
         let begin = self.last_taken.map_or(0, |last| order.partition_point(|stream| *stream <= last));
@@ -433,6 +450,7 @@ impl Intake {
             while bytes < share
                 && let Some(command) = entry.queue.front()
                 && (taken == 0 || taken + command.len() <= bytes_max)
+                && admits(command)
             {
                 taken += command.len();
                 bytes += command.len();

@@ -219,3 +219,12 @@ fn chance(kind: FaultKind) -> u32 {
         FaultKind::Blackout | FaultKind::ClocksSet => 0,
     }
 }
+
+/// A node's bound on the copies of messages in one step. In half of all starts it is so low that a few sessions reach it.
+pub fn copies_per_step_max(seed: u64) -> u64 {
+    match seed % 4 {
+        0 => 4,
+        1 => 16,
+        _ => quorate_node::limits::COPIES_PER_STEP_MAX,
+    }
+}

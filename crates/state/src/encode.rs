@@ -279,6 +279,17 @@ pub(crate) enum CommandView<'a> {
 }
 
 impl<'a> CommandView<'a> {
+    /// The message of a command that goes to subscribers. Other commands are not read.
+    pub(crate) fn fanned_out(reader: Reader<'a>) -> Option<MessageView<'a>> {
+        let mut head = reader;
+        match matches!(head.u8(), Ok(tag::PUBLISH | tag::FORWARD)).then(|| Self::read(reader))? {
+            Ok(Self::Publish { message, fan_out: true, .. }) if message.qos != QoS::AtMostOnce => {
+                Some(message)
+            }
+            Ok(_) | Err(_) => None,
+        }
+    }
+
     /// Reads a command that fills the window.
     pub(crate) fn read(mut reader: Reader<'a>) -> Result<Self, DecodeError> {
         let start = reader;

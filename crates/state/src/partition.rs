@@ -95,6 +95,8 @@ pub struct Partition {
     /// Keys of records that have ended, and that the checkpoint may still have.
     ended: Vec<Vec<u8>>,
     matched: Vec<publish::Matched>,
+    /// See [`Partition::copies_made`]. Replicas may differ in it.
+    copies_made: u64,
 }
 
 /// A session as operators and connections see it.
@@ -180,6 +182,7 @@ impl Partition {
             dirty_routes: BTreeSet::new(),
             ended: Vec::new(),
             matched: Vec::new(),
+            copies_made: 0,
         }
     }
 
@@ -307,7 +310,9 @@ impl Partition {
         let mut delivery = Delivery { now, config: &self.config, live, totals, effects, news };
         let result = work(&mut delivery, session, marks);
         let news = delivery.news;
-        self.post_share_news(news);
+        if !news.settled.is_empty() || !news.returned.is_empty() {
+            self.post_share_news(news);
+        }
         Some(result)
     }
 

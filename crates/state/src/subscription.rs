@@ -54,11 +54,15 @@ impl Subscribers {
         Self { route, sessions: Sessions::Few(Vec::with_capacity(1)) }
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    pub(crate) fn len(&self) -> usize {
         match &self.sessions {
-            Sessions::Few(few) => few.is_empty(),
-            Sessions::Many(many) => many.is_empty(),
+            Sessions::Few(few) => few.len(),
+            Sessions::Many(many) => many.len(),
         }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.len() == 0
     }
 
     /// Adds a session or replaces its options.

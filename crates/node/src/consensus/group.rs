@@ -22,6 +22,7 @@ use crate::consensus::catch_up::CatchUp;
 use crate::consensus::log::{GroupLog, Position};
 use crate::consensus::time::{GroupTime, ToldTime, WallTime};
 use crate::consensus::{membership, wire};
+use crate::copies::{self, Budget};
 use crate::limits;
 use crate::machine::Machine;
 use crate::stream::Intake;
@@ -50,6 +51,8 @@ pub struct Turn {
     pub notes: Vec<Note>,
     /// Retained reads and lease rounds that are now linearizable: group and number of the round.
     pub reads: Vec<(GroupId, u64)>,
+    /// Copies of messages that may still be made. Without any, partitions leave their committed entries for the next turn.
+    pub copies_left: u64,
     /// Why the node cannot go on.
     pub stop: Option<String>,
 }
@@ -69,6 +72,7 @@ pub struct Leading {
     pub term: u64,
     /// Commands waiting to be proposed.
     pub intake: Intake,
+    copies: Budget,
 }
 
 /// A Raft group.
@@ -104,7 +108,10 @@ pub struct Group {
     campaign_at: Option<Duration>,
     /// The last term in which this replica wanted to be elected because the leader before it asked for that; 0: none.
     handed_term: u64,
+    /// Bytes of entries applied since the last checkpoint.
     log_bytes: u64,
+    /// The copies of messages that those have made.
+    copies: u64,
     checkpoint_underway: Option<(Position, ConfState)>,
     /// Of control: the cluster's level in its last checkpoint.
     level_written: u32,
@@ -207,6 +214,7 @@ impl Group {
             campaign_at: None,
             handed_term: 0,
             log_bytes: 0,
+            copies: 0,
             checkpoint_underway: None,
             read_round: 0,
             rounds: VecDeque::new(),
@@ -632,7 +640,7 @@ impl Group {
     /// Whether there is room for one more entry of this leader. After a refusal, it is tried again with the next tick.
     pub fn may_propose(&self, now: Duration) -> bool {
         let unpersisted = self.unpersisted.iter().filter(|ready| ready.last_entry.is_some());
-        self.leading.is_some()
+        self.leading.as_ref().is_some_and(|leading| !leading.copies.is_spent(self.applied.index))
             && unpersisted.count() < limits::UNPERSISTED_ENTRIES_MAX
             && (self.id != CONTROL
                 || self.raw.raft.uncommitted_size() < limits::CONTROL_UNCOMMITTED_BYTES_MAX)
@@ -665,10 +673,12 @@ impl Group {
         progress.is_some_and(|progress| progress.mode != Mode::Writing)
     }
 
-    /// Proposes what waits in the intake and what the leader itself adds, as one entry, if there is room.
+    /// Proposes what waits in the intake and what the leader itself adds, as one entry, if there is room. The entry ends with the command
+    /// that completes a `step` of copies.
     pub fn propose(
         &mut self,
         leader_commands: Vec<LeaderCommand>,
+        step: u64,
         now: Duration,
     ) -> Result<(), Vec<LeaderCommand>> {
         if !self.may_propose(now) {
@@ -692,7 +702,15 @@ impl Group {
         let mut builder = BatchBuilder::new(stamp);
         let bytes_max =
             if self.id == CONTROL { limits::CONTROL_ENTRY_BYTES_MAX } else { limits::ENTRY_BYTES_MAX };
-        for (stream, first, confirmed, commands) in leading.intake.take(bytes_max) {
+        let mut copies = 0;
+        let admits = |command: &Bytes| {
+            let has_room = copies < step;
+            if has_room {
+                copies += copies::of_command(&self.machine, command, step);
+            }
+            has_room
+        };
+        for (stream, first, confirmed, commands) in leading.intake.take(bytes_max, admits) {
             builder.segment(stream, first, confirmed, commands.len(), &commands);
         }
         for command in &leader_commands {
@@ -705,6 +723,7 @@ impl Group {
             self.refused_at = Some(now);
             return Err(leader_commands);
         }
+        leading.copies.charge(copies, self.raw.raft.raft_log.last_index(), step);
         Ok(())
     }
 
@@ -771,7 +790,10 @@ impl Group {
 
     /// Everything Raft has ready: records to write, messages to send, entries to apply.
     pub fn collect(&mut self, now: Duration, wall: Option<WallTime>, turn: &mut Turn) {
-        while !self.installing && self.raw.has_ready() {
+        while self.has_work()
+            && let Some(bytes) = self.bytes_to_apply(turn.copies_left)
+        {
+            self.raw.raft.set_max_committed_size_per_ready(bytes);
             let mut ready = self.raw.ready();
             turn.messages.extend(ready.take_messages().into_iter().map(|message| (self.id, message)));
             for read in ready.take_read_states() {
@@ -816,6 +838,18 @@ impl Group {
             turn.records.push(LogRecord::ClockOrigin { group: self.id, origin });
             turn.sync |= at_once;
         }
+    }
+
+    /// How much the next ready may bring to apply; Raft gives one entry at least. `None` if the ready must wait for another turn.
+    fn bytes_to_apply(&self, copies_left: u64) -> Option<u64> {
+        // A node that replays its log has no lease to lose.
+        let Some(partition) =
+            self.machine.partition().filter(|_| self.applied.index >= self.committed_at_start)
+        else {
+            return Some(limits::APPLY_BYTES_MAX);
+        };
+        (copies_left > 0 || self.applied() >= self.committed())
+            .then(|| copies::bytes_for(partition, copies_left))
     }
 
     /// Hands over what is to be written; true when nothing of it waits for the disk.
@@ -922,6 +956,7 @@ impl Group {
         }
         let mut effects = Vec::new();
         let mut has_defined = false;
+        let copies_before = copies::made(&self.machine);
         for entry in committed {
             assert!(entry.index == self.applied.index + 1, "an entry applied out of order");
             let index = LogIndex(entry.index);
@@ -966,6 +1001,10 @@ impl Group {
             }
             turn.effects.extend(effects.drain(..).map(|effect| (self.id, effect)));
         }
+        // A standby's fill replaces the partition, and its count begins anew.
+        let copies = copies::made(&self.machine).saturating_sub(copies_before);
+        self.copies += copies;
+        turn.copies_left = turn.copies_left.saturating_sub(copies);
         if has_defined {
             // A node that restarts without a quorum needs this to know its definitions.
             self.write_commit(turn);
@@ -997,7 +1036,8 @@ impl Group {
             && self.applied.term == raft.term
             && self.time.may_lead(self.me, voters, now, wall)
         {
-            self.leading = Some(Leading { term: raft.term, intake: Intake::default() });
+            self.leading =
+                Some(Leading { term: raft.term, intake: Intake::default(), copies: Budget::default() });
         }
     }
 
@@ -1028,7 +1068,7 @@ impl Group {
         assert!(machine.applied().0 == position.index, "a snapshot of another index was installed");
         self.machine = machine;
         self.applied = position;
-        self.log_bytes = 0;
+        (self.log_bytes, self.copies) = (0, 0);
         self.persisted(u64::MAX, turn);
         self.raw.advance_apply_to(position.index);
     }
@@ -1039,6 +1079,7 @@ impl Group {
         // A program that does not speak a new level is to find it here, before it finds records of that level in the checkpoints of partitions.
         let wanted = self.raw.store().take_snapshot_wanted()
             || self.log_bytes >= limits::CHECKPOINT_LOG_BYTES
+            || self.copies >= limits::CHECKPOINT_COPIES
             || entries >= limits::CHECKPOINT_ENTRIES
             || self.machine.changed_records() >= limits::CHECKPOINT_RECORDS
             || level_of(&self.machine) > self.level_written;
@@ -1059,7 +1100,7 @@ impl Group {
     /// A checkpoint of what is applied, also while an earlier one is being written: they are written in order, and the
     /// last one counts.
     fn checkpoint_now(&mut self, keep_for: Option<BackupId>) -> Action {
-        self.log_bytes = 0;
+        (self.log_bytes, self.copies) = (0, 0);
         self.level_written = level_of(&self.machine);
         self.checkpoint_underway = Some((self.applied, self.members.clone()));
         let mut conf_state = BytesMut::new();

@@ -101,9 +101,10 @@ impl DiskWatch {
         !self.full || (self.hangs(now) && group.has_persisted_all())
     }
 
-    /// Whether the others are to be told now that this node's disk is not fit to lead.
-    pub(super) fn tells_unfit(&mut self, now: Duration) -> bool {
-        if !self.low && self.is_trusted(now) {
+    /// Whether the others are to be told now that this node is not fit to lead. With a sound disk, it `lags` if it has yet to apply what
+    /// it has written, which they cannot see.
+    pub(super) fn tells_unfit(&mut self, lags: bool, now: Duration) -> bool {
+        if !lags && !self.low && self.is_trusted(now) {
             self.told = None;
             return false;
         }
@@ -160,24 +161,24 @@ mod tests {
         watch.begun(1, now);
         watch.done(1, now + DISK_HANG);
         let hung = now + DISK_HANG;
-        assert!(watch.tells_unfit(hung) && !watch.tells_unfit(hung));
-        assert!(watch.tells_unfit(hung + DISK_UNFIT_EVERY));
-        assert!(!watch.tells_unfit(hung + DISK_TRUST_AFTER));
+        assert!(watch.tells_unfit(false, hung) && !watch.tells_unfit(false, hung));
+        assert!(watch.tells_unfit(false, hung + DISK_UNFIT_EVERY));
+        assert!(!watch.tells_unfit(false, hung + DISK_TRUST_AFTER));
     }
 
     #[test]
     fn little_room_is_told_again_and_again_and_believed_for_a_while() {
         let mut watch = DiskWatch::default();
         let now = Duration::from_secs(100);
-        assert!(!watch.is_low() && !watch.tells_unfit(now));
+        assert!(!watch.is_low() && !watch.tells_unfit(false, now));
         watch.set_low(true);
         assert!(watch.is_low());
-        assert!(watch.tells_unfit(now) && !watch.tells_unfit(now));
+        assert!(watch.tells_unfit(false, now) && !watch.tells_unfit(false, now));
         watch.set_low(true);
-        assert!(!watch.tells_unfit(now), "it is no news");
-        assert!(watch.tells_unfit(now + DISK_UNFIT_EVERY));
+        assert!(!watch.tells_unfit(false, now), "it is no news");
+        assert!(watch.tells_unfit(false, now + DISK_UNFIT_EVERY));
         watch.set_low(false);
-        assert!(!watch.is_low() && !watch.tells_unfit(now + DISK_UNFIT_EVERY * 2));
+        assert!(!watch.is_low() && !watch.tells_unfit(false, now + DISK_UNFIT_EVERY * 2));
 
         let other = NodeId(2);
         assert!(watch.trusts(other, now));

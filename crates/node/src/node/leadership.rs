@@ -145,7 +145,8 @@ impl Node {
                 }
             }
         }
-        if self.peers_know_unfit() && self.disk.tells_unfit(now) {
+        let lags = self.groups.values().any(|group| group.is_behind(now));
+        if self.peers_know_unfit() && self.disk.tells_unfit(lags, now) {
             for peer in self.peers_up.clone() {
                 self.send(peer, PeerMessage::DiskUnfit);
             }

@@ -418,6 +418,7 @@ impl Node {
         self.incarnation = incarnation;
         self.renewing = false;
         self.streams.clear();
+        self.broadcasts = Default::default();
         self.connections.forget_old();
         self.wills.forget();
         self.wills_routed.clear();

@@ -352,6 +352,7 @@ impl Node {
     /// As leader of groups: proposes what has gathered, one entry per group.
     pub(super) fn propose(&mut self, now: Duration) {
         let leads: Vec<GroupId> = self.proposers().collect();
+        let step = self.copies_per_step();
         for id in leads {
             let Some(group) = self.groups.get_mut(&id) else { continue };
             if !self.disk.admits_proposal(group, now) {
@@ -369,7 +370,7 @@ impl Node {
                 let lost = self.losses.unproposed.drain(..);
                 news.extend(lost.map(|(node, incarnation)| LeaderCommand::NodeLost { node, incarnation }));
             }
-            let Err(kept) = group.propose(news, now) else { continue };
+            let Err(kept) = group.propose(news, step, now) else { continue };
             for command in kept {
                 match command {
                     LeaderCommand::OutboxApplied { to, .. } => {

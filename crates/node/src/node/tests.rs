@@ -20,6 +20,7 @@ use crate::edge::{ClientEvent, ClientRequest, ConnectRequest, PublishOutcome};
 use crate::lease_requests::LeaseRequests;
 use crate::routing::Routing;
 
+mod broadcasts;
 mod catch_up;
 mod checkpoints;
 mod definitions;
@@ -97,6 +98,8 @@ struct Member {
     commits: BTreeMap<GroupId, u64>,
     /// The most bodies that one turn has read from the log.
     most_reads: usize,
+    /// The most copies of messages that one turn has made.
+    most_copies: u64,
     operated: BTreeMap<OperationNumber, Result<(), String>>,
 }
 
@@ -169,6 +172,7 @@ fn config_with_seed(record: NodeRecord, seed: u64) -> NodeConfig {
         listeners: vec![listener(&record)],
         seed,
         memory: MemoryShares::default(),
+        copies_per_step_max: limits::COPIES_PER_STEP_MAX,
         site: None,
         record,
     }
@@ -199,6 +203,7 @@ fn member(config: NodeConfig, groups: Vec<RestoredGroup>, now: Duration) -> Memb
         checkpoints,
         commits: BTreeMap::new(),
         most_reads: 0,
+        most_copies: 0,
         operated: BTreeMap::new(),
     }
 }
@@ -259,7 +264,9 @@ impl World {
     fn turn(&mut self, id: NodeId) {
         let now = self.now;
         let member = self.members.get_mut(&id).unwrap();
+        let copies_before = copies_made(&member.node);
         member.node.turn(now);
+        member.most_copies = member.most_copies.max(copies_made(&member.node).saturating_sub(copies_before));
         member.most_reads = member.most_reads.max(member.log.1.swap(0, Ordering::Relaxed));
         let mut later = Vec::new();
         let mut written = BTreeMap::new();
@@ -463,19 +470,11 @@ impl World {
     }
 
     fn publish(&mut self, node: u64, conn: u64, number: u64, topic: &str, group: GroupId, retain: bool) {
-        let message = Message {
-            topic: TopicName::new(text(topic)).unwrap(),
-            qos: QoS::AtLeastOnce,
-            retain,
-            expiry_s: None,
-            publisher: 0,
-            properties: Bytes::new(),
-            payload: Bytes::from(number.to_string()),
-        };
-        let command = Command::Publish { message, store_retained: retain, fan_out: true };
-        let mut encoded = BytesMut::new();
-        command.encode(&mut encoded);
-        self.request(node, conn, ClientRequest::Publish { number, targets: vec![(group, encoded.freeze())] });
+        self.request(
+            node,
+            conn,
+            ClientRequest::Publish { number, targets: vec![(group, publish_command(number, topic, retain))] },
+        );
     }
 
     fn applied(&self, node: u64, conn: u64) -> Vec<u64> {
@@ -522,6 +521,26 @@ fn subscription(filter: &str) -> SubscribeFilter {
         },
         identifier: None,
     }
+}
+
+fn publish_command(number: u64, topic: &str, retain: bool) -> Bytes {
+    let message = Message {
+        topic: TopicName::new(text(topic)).unwrap(),
+        qos: QoS::AtLeastOnce,
+        retain,
+        expiry_s: None,
+        publisher: 0,
+        properties: Bytes::new(),
+        payload: Bytes::from(number.to_string()),
+    };
+    let command = Command::Publish { message, store_retained: retain, fan_out: true };
+    let mut encoded = BytesMut::new();
+    command.encode(&mut encoded);
+    encoded.freeze()
+}
+
+fn copies_made(node: &Node) -> u64 {
+    node.groups.values().map(|group| crate::copies::made(group.machine())).sum()
 }
 
 fn home(client_id: &str) -> GroupId {

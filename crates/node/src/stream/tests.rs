@@ -82,7 +82,7 @@ fn offer_overlap_takes_only_what_is_new() {
     let mut sender = pushed(4);
     let piece = sender.next_piece(LEADER, NOW).unwrap();
     assert_eq!(intake.offer(stream(), piece, StreamSeq(2), LEADER), Offer::Taken);
-    let taken = intake.take(1 << 20);
+    let taken = intake.take(1 << 20, |_| true);
     assert_eq!(taken, [(stream(), StreamSeq(3), StreamSeq(0), vec![command(3), command(4)])]);
     sender.rewind();
     let again = sender.next_piece(LEADER, NOW).unwrap();
@@ -107,7 +107,7 @@ fn take_shares_an_entry_between_streams() {
     let group = StreamId::Group(quorate_state::GroupId(3));
     intake.offer(stream(), pushed(100).next_piece(LEADER, NOW).unwrap(), StreamSeq(0), LEADER);
     intake.offer(group, pushed(100).next_piece(LEADER, NOW).unwrap(), StreamSeq(0), LEADER);
-    let taken = intake.take(160);
+    let taken = intake.take(160, |_| true);
     assert_eq!(taken.iter().map(|segment| segment.3.len()).collect::<Vec<_>>(), [10, 10]);
 }
 
@@ -127,13 +127,13 @@ fn take_keeps_to_the_size_of_an_entry_and_gives_each_stream_its_turn() {
     }
     let mut served = Vec::new();
     while !intake.is_empty() {
-        let taken = intake.take(200);
+        let taken = intake.take(200, |_| true);
         assert!(taken.iter().map(|segment| segment.3.len()).sum::<usize>() <= 2);
         served.extend(taken.iter().map(|segment| segment.0));
     }
     assert_eq!(served, [&streams[..], &streams[..]].concat());
     intake.offer(stream(), large(), StreamSeq(0), LEADER);
-    assert_eq!(intake.take(10)[0].3.len(), 1, "one that is larger goes alone");
+    assert_eq!(intake.take(10, |_| true)[0].3.len(), 1, "one that is larger goes alone");
 }
 
 #[test]

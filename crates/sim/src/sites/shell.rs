@@ -99,6 +99,7 @@ impl Sites {
         }
         host.incarnation.0 += 1;
         let (incarnation, disk, now) = (host.incarnation, host.disk.clone(), host.clock(self.now));
+        let seed = self.random.next();
         let config = NodeConfig {
             record: NodeRecord {
                 incarnation,
@@ -108,7 +109,8 @@ impl Sites {
             cluster: self.cluster(site),
             partition: self.settings.partition.clone(),
             listeners: Vec::new(),
-            seed: self.random.next(),
+            seed,
+            copies_per_step_max: crate::features::copies_per_step_max(seed),
             // So little that entries and bodies are read from the disk.
             memory: MemoryShares { entries_bytes_max: 4096, ..MemoryShares::default() },
             site: Some(SiteConfig {

@@ -444,12 +444,14 @@ impl World {
             level: quorate_state::LEVEL,
             ..first_record(place)
         };
+        let seed = self.random.next();
         let config = NodeConfig {
             record: record.clone(),
             cluster: self.settings.cluster.clone(),
             partition: self.settings.partition.clone(),
             listeners: Vec::new(),
-            seed: self.random.next(),
+            seed,
+            copies_per_step_max: crate::features::copies_per_step_max(seed),
             memory: MemoryShares {
                 entries_bytes_max: self.features.cache_bytes as usize,
                 ..MemoryShares::default()

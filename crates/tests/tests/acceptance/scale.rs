@@ -102,9 +102,9 @@ fn subscribe(raw: &mut Raw, filters: impl Iterator<Item = String>) -> u8 {
     }
 }
 
-/// Publishes to each topic with QoS 1. All must be acknowledged with this reason code.
+/// Publishes to each topic with QoS 1, on the node that is watched. All must be acknowledged with this reason code.
 fn publish(cluster: &Cluster, topics: &[String], retain: bool, expected: u8) {
-    let (mut raw, _) = connect(cluster, 0, &Connect::transient("publisher"));
+    let (mut raw, _) = connect(cluster, 1, &Connect::transient("publisher"));
     for burst in topics.chunks(BURST) {
         let packets = burst.iter().zip(1..).map(|(topic, id)| publish_bytes(topic, b"on", retain, Some(id)));
         raw.send(&packets.flatten().collect::<Vec<u8>>()).unwrap();
@@ -244,6 +244,34 @@ fn messages_flow_while_clients_with_a_million_filters_lose_a_node_leave_and_expi
                 |place| cluster.metric(place, "quorate_subscriptions").unwrap().values().sum::<f64>();
             let have_ended = || (0..3).all(|place| of_node(place) <= 1.0).then_some(());
             wait_at_most(Duration::from_secs(120), "the sessions to expire", have_ended).unwrap();
+        });
+        run.end();
+    }
+}
+
+#[test]
+#[ignore = "minutes long; see CONTRIBUTING.md"]
+fn messages_flow_during_a_burst_to_a_hundred_thousand_sessions() {
+    for count in [10_000, 100_000] {
+        let mut run = Run::start("broadcast", count);
+        visit_sessions(&run.cluster, count, |_, raw, _| raw.subscribe("fleet/+").unwrap());
+        let topics: Vec<String> = (0..300).map(|number| format!("fleet/{number}")).collect();
+        let (first, second) = topics.split_at(200);
+        let took = run.watch("burst", |cluster| {
+            let begin = Instant::now();
+            publish(cluster, first, false, 0);
+            begin.elapsed()
+        });
+        run.line += &format!(" its last PUBACK {} ms;", took.as_millis());
+        run.weigh("queued");
+        run.cluster.kill(2).unwrap();
+        run.watch("burst on two nodes", |cluster| publish(cluster, second, false, 0));
+        run.watch("catch up", |cluster| cluster.restart(2).and_then(|()| cluster.wait_ready(2)).unwrap());
+        run.restart();
+        visit_sessions(&run.cluster, 1000, |number, raw, _| {
+            topics
+                .iter()
+                .for_each(|topic| assert_eq!(raw.receive().unwrap().topic, *topic, "session {number}"));
         });
         run.end();
     }

@@ -34,3 +34,26 @@ fn many_small_entries_are_checkpointed_long_before_the_log_is_large() {
         world.members[&NodeId(1)].node.checkpointed(group).0 > limits::CHECKPOINT_ENTRIES
     });
 }
+
+#[test]
+fn queued_copies_are_checkpointed_long_before_the_log_is_large_and_one_group_in_a_tick() {
+    const COPIES: u64 = 1024;
+    let mut world = World::new(1);
+    world.until("ready", World::ready);
+    let groups = [GroupId(1), GroupId(2)];
+    let of = |group| (0..).map(|number| format!("d{number}")).filter(move |id| home(id) == group);
+    for (id, conn) in groups.into_iter().flat_map(|group| of(group).take(COPIES as usize + 1)).zip(1..) {
+        world.connect(1, conn, &id, DURABLE);
+        world.subscribe(1, conn, "all");
+    }
+    for number in 1..=limits::CHECKPOINT_COPIES / COPIES {
+        groups.iter().for_each(|group| world.publish(1, 1, number, "all", *group, false));
+    }
+    for expected in [[true, false], [true, true]] {
+        world.event(NodeId(1), Event::Tick);
+        assert_eq!(
+            groups.map(|group| world.members[&NodeId(1)].node.checkpointed(group).0 > COPIES),
+            expected
+        );
+    }
+}

@@ -1,0 +1,137 @@
+//! Bursts of messages to many durable sessions.
+
+use super::*;
+
+const PARTITIONS: [GroupId; 4] = [GroupId(1), GroupId(2), GroupId(3), GroupId(4)];
+/// Copies that a broadcast makes in each partition.
+const COPIES: u64 = 5;
+const STEP: u64 = 2 * COPIES;
+const BURST: u64 = 100;
+
+/// Node 1 has publishers on connections 1 and 2. The subscribers of `all` are on node 2.
+fn with_fleet() -> World {
+    let mut world = World::new(3);
+    world.members.values_mut().for_each(|member| member.node.config.copies_per_step_max = 4 * STEP);
+    world.until("ready", World::ready);
+    let of = |group| (0..).map(|number| format!("d{number}")).filter(move |id| home(id) == group);
+    for (id, conn) in PARTITIONS.into_iter().flat_map(|group| of(group).take(COPIES as usize + 1)).zip(1..) {
+        world.connect(2, conn, &id, DURABLE);
+        world.subscribe(2, conn, "all");
+    }
+    world.connect(1, 1, "first", SessionExpiry::AtClose);
+    world.connect(1, 2, "second", SessionExpiry::AtClose);
+    world
+}
+
+/// All publishes reach node 1 before its next turn.
+fn burst(world: &mut World, conn: u64, count: u64, groups: &[GroupId]) {
+    for number in 1..=count {
+        let targets = groups.iter().map(|group| (*group, publish_command(number, "all", false))).collect();
+        let event = Event::Client(ConnId(conn), ClientRequest::Publish { number, targets });
+        world.members.get_mut(&NodeId(1)).unwrap().node.step(event, world.now);
+    }
+    world.turn(NodeId(1));
+}
+
+/// Delivers frames, without a tick, until the condition holds.
+fn drain_until(world: &mut World, condition: impl Fn(&World) -> bool) {
+    while !condition(world) {
+        let (from, to, message) = world.network.pop_front().expect("a frame on its way");
+        world.event(to, Event::Peer(from, message));
+    }
+}
+
+#[track_caller]
+fn assert_applied_in_steps(world: &World, copies: u64) {
+    for (id, member) in &world.members {
+        assert_eq!(copies_made(&member.node), copies, "node {id}");
+        assert!(member.most_copies < 2 * STEP, "node {id} made {} in a turn", member.most_copies);
+        assert_eq!(member.node.broadcasts.bytes(), 0);
+    }
+}
+
+#[test]
+fn burst_is_applied_in_steps_and_in_order() {
+    // The node holds back only what goes to most partitions. The rest is left to the leader.
+    for groups in [&PARTITIONS[..], &PARTITIONS[..1]] {
+        let mut world = with_fleet();
+        burst(&mut world, 1, BURST, groups);
+        world.drain();
+        assert_applied_in_steps(&world, BURST * COPIES * groups.len() as u64);
+        assert_eq!(world.applied(1, 1).len(), BURST as usize * groups.len());
+        assert_eq!(world.delivered(2, 1), (1..=10).map(|number| number.to_string()).collect::<Vec<_>>());
+    }
+}
+
+#[test]
+fn other_clients_of_the_node_do_not_wait_for_the_whole_burst() {
+    for groups in [&PARTITIONS[..], &PARTITIONS[..1]] {
+        let mut world = with_fleet();
+        burst(&mut world, 1, BURST, &PARTITIONS);
+        burst(&mut world, 2, 1, groups);
+        drain_until(&mut world, |world| world.applied(1, 2).len() == groups.len());
+        assert!(world.applied(1, 1).iter().all(|number| *number <= 4), "{:?}", world.applied(1, 1));
+    }
+}
+
+#[test]
+fn publish_stays_behind_the_broadcasts_of_its_own_connection() {
+    let mut world = with_fleet();
+    burst(&mut world, 1, 9, &PARTITIONS);
+    world.publish(1, 1, 10, "all", PARTITIONS[0], false);
+    world.drain();
+    assert_eq!(world.delivered(2, 1)[8..], ["9", "10"]);
+}
+
+#[test]
+fn broadcasts_of_a_closed_connection_precede_those_of_the_next() {
+    let mut world = with_fleet();
+    burst(&mut world, 1, 9, &PARTITIONS);
+    world.request(1, 1, ClientRequest::Closed { expiry: None, normal: true });
+    burst(&mut world, 2, 1, &PARTITIONS);
+    world.drain();
+    assert_eq!(world.delivered(2, 1)[8..], ["9", "1"]);
+    assert_applied_in_steps(&world, 10 * COPIES * 4);
+}
+
+#[test]
+fn replica_that_missed_a_burst_catches_up_in_steps() {
+    let mut world = with_fleet();
+    world.cut.extend([1, 2].map(|from| (NodeId(from), NodeId(3))));
+    burst(&mut world, 1, BURST, &PARTITIONS);
+    world.until("all acknowledged", |world| world.applied(1, 1).len() as u64 == BURST * 4);
+    assert_eq!(copies_made(&world.members[&NodeId(3)].node), 0);
+    world.cut.clear();
+    world.until("caught up", |world| copies_made(&world.members[&NodeId(3)].node) == BURST * COPIES * 4);
+    assert_applied_in_steps(&world, BURST * COPIES * 4);
+}
+
+#[test]
+fn replica_that_has_written_but_not_applied_asks_not_to_lead() {
+    let mut world = with_fleet();
+    let (slow, other) = (NodeId(3), NodeId(1));
+    let group = *PARTITIONS.iter().find(|group| !world.members[&slow].node.leads.contains(group)).unwrap();
+    world.hung.insert(slow, None);
+    burst(&mut world, 1, BURST, &[group]);
+    world.drain();
+    let node = &mut world.members.get_mut(&slow).unwrap().node;
+    node.step(Event::Persisted(world.hung[&slow].unwrap()), world.now);
+    let told = [world.now, world.now + limits::APPLY_LAG_TIME_MAX].map(|now| {
+        node.step(Event::Tick, now);
+        node.turn(now);
+        node.actions
+            .drain(..)
+            .any(|action| matches!(action, Action::Send(to, PeerMessage::DiskUnfit) if to == other))
+    });
+    assert_eq!(told, [false, true]);
+}
+
+#[test]
+fn long_line_stops_the_intake_until_it_has_moved() {
+    let mut world = with_fleet();
+    world.members.get_mut(&NodeId(1)).unwrap().node.config.memory.stream_bytes_max = 1024;
+    burst(&mut world, 1, BURST, &PARTITIONS);
+    assert!(world.members[&NodeId(1)].node.congested());
+    world.drain();
+    assert!(!world.members[&NodeId(1)].node.congested());
+}
