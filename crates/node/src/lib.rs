@@ -26,6 +26,7 @@ pub mod routing;
 pub mod site;
 mod stream;
 pub mod system_topics;
+pub mod ticker;
 pub mod witness;
 
 pub use action::Action;

@@ -13,11 +13,17 @@ pub const PASSES_PER_TURN_MAX: usize = 16;
 /// about 512 at most, mostly neighbours that one read of the disk brings together.
 pub const DELIVERY_READS_PER_PASS_MAX: usize = 32;
 
-/// Raft ticks between heartbeats.
-pub const HEARTBEAT_TICKS: usize = 2;
+/// Time between heartbeats, and between renewals of the lease.
+pub const BEAT: Duration = Duration::from_millis(100);
 
-/// The same for a partition whose replicas have had all entries for `DISK_HANG`. Its leader may then stall for 600 ms before it is missed,
-/// which is as long as its lease allows.
+/// A node that has only beaten for so long is at rest: it wakes once for each beat, and not for each tick.
+pub const REST_AFTER: Duration = Duration::from_secs(1);
+
+/// How much longer a node at rest waits for control's heartbeat before it beats by itself.
+pub const REST_SLACK: Duration = Duration::from_millis(10);
+
+/// Raft ticks between the heartbeats of a partition whose replicas have had all entries for `DISK_HANG`.
+/// Its leader may then stall for 600 ms before it is missed, which is as long as its lease allows.
 pub const QUIET_HEARTBEAT_TICKS: usize = 4;
 
 /// Raft ticks without a leader before pre-vote, without jitter. 0.8 s: longer than a stall of a busy machine, short
@@ -339,10 +345,11 @@ pub const ARBITER_CLAIM_KEPT: Duration = Duration::from_secs(5);
 pub const ARBITER_CLAIMS_MAX: usize = 64;
 
 const _: () = assert!(LEASE.as_millis() < LEASE_WAIT.as_millis());
-const _: () = assert!(TICK.as_millis() * HEARTBEAT_TICKS as u128 * 4 < LEASE.as_millis());
+const _: () = assert!(BEAT.as_millis() * 4 < LEASE.as_millis());
 const _: () = assert!(LEASE_ASK_AGAIN.as_millis() * LEASE_REQUESTS_MAX as u128 > LEASE.as_millis());
 const _: () = assert!(QUIET_HEARTBEAT_TICKS * 4 <= ELECTION_TICKS);
-const _: () = assert!(QUIET_HEARTBEAT_TICKS.is_multiple_of(HEARTBEAT_TICKS));
+const _: () = assert!(TICK.as_millis() * QUIET_HEARTBEAT_TICKS as u128 == BEAT.as_millis() * 2);
+const _: () = assert!(LEASE_WAIT.as_millis() + TICK.as_millis() < REST_AFTER.as_millis());
 const _: () =
     assert!((SITE_LEASE.as_millis() + LEASE.as_millis()) * 11 / 10 < SITE_PROMOTION_WAIT.as_millis());
 const _: () = assert!(SITE_ASK_AGAIN.as_millis() * LEASE_REQUESTS_MAX as u128 > SITE_SILENCE.as_millis());

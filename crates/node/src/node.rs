@@ -9,6 +9,7 @@
 //! See: ARCHITECTURE.md, docs/decisions/0006-threads-and-runtime.md.
 
 mod barrier;
+mod beat;
 mod broadcasts;
 mod clients;
 mod connection;
@@ -54,7 +55,7 @@ use quorate_state::{
 use raft::eraftpb::{HardState, MessageType};
 
 use crate::action::{Action, Note};
-use crate::consensus::group::{Group, Turn};
+use crate::consensus::group::{Group, Heartbeat, Turn};
 use crate::consensus::groups::Groups;
 use crate::consensus::log::{GroupLog, GroupLogStart, LogSource, Position};
 use crate::consensus::time::{ClockOrigin, GroupTime};
@@ -276,8 +277,9 @@ pub struct Node {
     wall_clock: WallClock,
     /// Time of the event or turn that is being worked on.
     now: Duration,
-    /// Ticks since the start. All that is periodic goes by them, so that it leaves together.
+    /// Ticks since the start.
     ticks: usize,
+    beat: beat::Beat,
     /// Control has declared this incarnation dead, and the next has not started yet.
     renewing: bool,
     /// About to stop: it leads nothing from now on.
@@ -349,6 +351,7 @@ impl Node {
             wall_clock: WallClock::default(),
             now,
             ticks: 0,
+            beat: beat::Beat::new(now),
             renewing: false,
             leaving: false,
             disk: DiskWatch::default(),
@@ -480,6 +483,7 @@ impl Node {
     /// Takes one event in. Cheap: the work is done by [`Node::turn`].
     pub fn step(&mut self, event: Event, now: Duration) {
         self.now = now;
+        self.beat.note(&event, now);
         match event {
             Event::Tick => self.tick(now),
             Event::WallClock(wall) => self.wall_clock.read(wall, now),
@@ -788,13 +792,15 @@ impl Node {
         if self.ticks.is_multiple_of(limits::ELECTION_TICKS) || self.groups.values().any(misses_leader) {
             self.note_heirs();
         }
+        let heartbeat = self.beat.tick(now);
         for group in self.groups.values_mut() {
-            group.tick(self.ticks, now);
+            group.tick(heartbeat, now);
         }
+        self.tick_rest(now);
         self.streams.values_mut().for_each(NodeStream::hurry);
         self.tick_local_routes(now);
         self.tick_route_sweep();
-        self.tick_lease(now);
+        self.tick_lease(heartbeat != Heartbeat::None, now);
         self.tick_retained(now);
         self.tick_bounds(now);
         self.tick_releases();

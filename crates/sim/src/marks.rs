@@ -77,6 +77,7 @@ marks! {
     StartFailed, "start-failed", "a node could not start, for its disk failed";
     DiskFull, "disk-full", "the log waited for room";
     LogFull, "log-full", "a node took no entries in, for too much waited for its log";
+    Rest, "rest", "an idle node slept through a tick";
     DiskFullSnapshot, "disk-full-snapshot", "a snapshot was refused for want of room";
     IntakeClosed, "intake-closed", "a connection was served by a node that takes no messages in";
     WriteAstray, "write-astray", "a write of the log went to the wrong place, or nowhere";

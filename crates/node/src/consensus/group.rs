@@ -57,6 +57,17 @@ pub struct Turn {
     pub stop: Option<String>,
 }
 
+/// Which leaders send a heartbeat in a tick.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Heartbeat {
+    /// None does.
+    None,
+    /// Those of control and of busy partitions.
+    UnlessQuiet,
+    /// All do.
+    All,
+}
+
 struct Unpersisted {
     number: u64,
     ticket: u64,
@@ -356,8 +367,14 @@ impl Group {
         self.raw.raft.election_elapsed > limits::QUIET_HEARTBEAT_TICKS
     }
 
-    /// One Raft tick, which has this number on this node.
-    pub fn tick(&mut self, number: usize, now: Duration) {
+    /// Whether it waits for neither a leader nor the disk.
+    pub fn is_calm(&self) -> bool {
+        let is_led = self.leader().is_some() && self.raw.raft.election_elapsed <= limits::ELECTION_TICKS / 2;
+        (self.is_leading() || is_led) && !self.transferring() && !self.waits_for_disk()
+    }
+
+    /// One Raft tick.
+    pub fn tick(&mut self, heartbeat: Heartbeat, now: Duration) {
         self.reprobed.clear();
         self.catch_up.look(self.committed().0, self.applied().0, now);
         if self.installing {
@@ -369,13 +386,11 @@ impl Group {
                 self.campaign();
             }
         }
-        // Raft counts heartbeats from each election. By the node's count, those of all groups leave in one write.
+        // Raft counts heartbeats from each election. By the node's beat, those of all groups leave in one write.
         let earlier = self.raw.raft.msgs.len();
         self.raw.tick();
         self.withdraw(earlier, |message| message.get_msg_type() == MessageType::MsgHeartbeat);
-        if number.is_multiple_of(limits::QUIET_HEARTBEAT_TICKS)
-            || (number.is_multiple_of(limits::HEARTBEAT_TICKS) && !self.is_quiet())
-        {
+        if heartbeat == Heartbeat::All || (heartbeat == Heartbeat::UnlessQuiet && !self.is_quiet()) {
             self.raw.ping();
         }
         let raft = &self.raw.raft;

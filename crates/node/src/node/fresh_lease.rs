@@ -18,7 +18,6 @@ use super::lease::Leadership;
 use crate::action::Action;
 use crate::consensus::group::Group;
 use crate::lease_requests::RequestNumber;
-use crate::limits::HEARTBEAT_TICKS;
 use crate::peer::PeerMessage;
 
 /// A will whose targets are found.
@@ -31,8 +30,7 @@ pub(super) struct RoutedWill {
 
 impl Node {
     /// Asks for a new lease before the old one ends.
-    pub(super) fn renew_lease(&mut self, now: Duration) {
-        let is_beat = self.ticks.is_multiple_of(HEARTBEAT_TICKS);
+    pub(super) fn renew_lease(&mut self, is_beat: bool, now: Duration) {
         if self.lease.is_unasked() || (is_beat && self.lease.is_due(now)) {
             self.request_lease(now);
         }

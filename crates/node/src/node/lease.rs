@@ -235,6 +235,11 @@ impl LeaseTable {
         now.saturating_sub(granted_at) > LEASE_WAIT
     }
 
+    /// Whether a node has let half of its lease pass without a renewal.
+    pub fn is_one_ending(&self, now: Duration) -> bool {
+        self.granted_at.values().any(|at| (*at + LEASE / 2..*at + LEASE_WAIT).contains(&now))
+    }
+
     /// The position that all of `live` have applied, if it has moved.
     pub fn barrier(&mut self, live: impl Iterator<Item = NodeId>) -> Option<LogIndex> {
         let lowest = live.map(|node| self.applied.get(&node).copied().unwrap_or_default()).min()?;

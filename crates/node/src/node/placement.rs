@@ -277,11 +277,11 @@ impl Node {
         })
     }
 
-    pub(super) fn tick_lease(&mut self, now: Duration) {
+    pub(super) fn tick_lease(&mut self, is_beat: bool, now: Duration) {
         if !self.renewing && self.is_declared_dead() {
             self.give_up_incarnation();
         }
-        self.renew_lease(now);
+        self.renew_lease(is_beat, now);
         if let Some(table) = &mut self.lease_table {
             table.tick(now);
         }

@@ -36,6 +36,7 @@ mod pace;
 mod quiet;
 mod refused;
 mod replay;
+mod rest;
 mod retained;
 mod route_sweep;
 mod shares;

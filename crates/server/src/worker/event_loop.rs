@@ -14,9 +14,9 @@ use std::time::{Duration, Instant};
 
 use quorate_node::action::{Note, PeerAddress};
 use quorate_node::edge::{ClientEvent, ClientRequest};
-use quorate_node::limits::TICK;
 use quorate_node::node::Node;
 use quorate_node::node::stored_rights::permits_will;
+use quorate_node::ticker::Ticker;
 use quorate_node::{Action, Event};
 use quorate_state::command::Duty;
 use quorate_state::{ConnId, LogIndex};
@@ -88,7 +88,7 @@ pub struct Worker {
     checkpoint_writer: SyncSender<CheckpointJob>,
     /// What the checkpoint writer cannot take yet, in its order. At most what `CHECKPOINT_JOBS_MAX` names for each group.
     checkpoint_jobs: VecDeque<CheckpointJob>,
-    next_tick: Instant,
+    ticker: Ticker,
     /// When the links must write what waits for company.
     next_flush: Option<Instant>,
     /// Commit notices sent since the last tick.
@@ -120,7 +120,7 @@ impl Worker {
             log_full: false,
             checkpoint_writer,
             checkpoint_jobs: VecDeque::new(),
-            next_tick: Instant::now(),
+            ticker: Ticker::default(),
             next_flush: None,
             notices: 0,
             gathers_notices: false,
@@ -137,7 +137,8 @@ impl Worker {
         loop {
             // What has come meanwhile has its turn too, and nobody sleeps while there is work.
             let awake = std::mem::take(&mut self.unturned) || self.node.has_work();
-            let due = self.next_flush.map_or(self.next_tick, |flush| flush.min(self.next_tick));
+            let tick = self.context.clock.instant(self.ticker.plan(self.node.rests_until()));
+            let due = self.next_flush.map_or(tick, |flush| flush.min(tick));
             let wait_until = if awake { Instant::now() } else { due };
             let takes_clients = !self.node.congested();
             waiter.wait(&self.context.inbox, takes_clients, wait_until);
@@ -145,7 +146,7 @@ impl Worker {
             let began = Instant::now();
             let now = self.context.clock.now();
             self.context.heartbeat.beat();
-            self.step_all(&mut batch, began, now);
+            self.step_all(&mut batch, now);
             self.node.turn(now);
             self.act();
             if !self.context.access.is_known() {
@@ -185,7 +186,10 @@ impl Worker {
         }
     }
 
-    fn step_all(&mut self, batch: &mut Batch<Question>, began: Instant, now: Duration) {
+    fn step_all(&mut self, batch: &mut Batch<Question>, now: Duration) {
+        while self.ticker.take_slept(now) {
+            self.tick(now);
+        }
         for event in batch.reports.drain(..) {
             if let Event::Incarnation(_) = event {
                 tracing::info!("a new incarnation is durable");
@@ -218,15 +222,17 @@ impl Worker {
             }
             self.node.step(Event::Client(conn, request), now);
         }
-        if began >= self.next_tick {
-            // Timers round up, which must not add up. A tick that is really late is not made up for: time comes with every call.
-            self.next_tick = if began - self.next_tick < TICK / 10 { self.next_tick } else { began } + TICK;
-            // At a standby, one group waits for what the followers of another have applied.
-            self.gathers_notices =
-                std::mem::take(&mut self.notices) >= NOTICES_PER_TICK_MIN && self.node.is_at_active_site();
-            self.node.step(Event::WallClock(crate::process::clock::wall_time()), now);
-            self.node.step(Event::Tick, now);
+        if self.ticker.take_due(now) {
+            self.tick(now);
         }
+    }
+
+    fn tick(&mut self, now: Duration) {
+        // At a standby, one group waits for what the followers of another have applied.
+        self.gathers_notices =
+            std::mem::take(&mut self.notices) >= NOTICES_PER_TICK_MIN && self.node.is_at_active_site();
+        self.node.step(Event::WallClock(crate::process::clock::wall_time()), now);
+        self.node.step(Event::Tick, now);
     }
 
     /// Carries out what the node wants.

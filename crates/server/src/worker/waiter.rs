@@ -38,7 +38,9 @@ impl Waiter {
             return self.read_links();
         }
         if self.timer.deadline() != deadline.into() {
-            self.timer.as_mut().reset(deadline.into());
+            // A timer that is merely reset to a later time still wakes the thread at the earlier one.
+            let _entered = self.runtime.enter();
+            self.timer.set(sleep_until(deadline.into()));
         }
         self.runtime.block_on(async {
             tokio::select! {

@@ -118,6 +118,8 @@ pub(super) struct Process {
     pub(super) work_scheduled: bool,
     /// Turns in a row after which the node had work left.
     pub(super) awake_turns: u32,
+    /// Ticks that the worker has slept through, with their readings of the wall clock.
+    pub(super) slept: Vec<NodeEvent>,
     pub(super) log_jobs: VecDeque<LogJob>,
     pub(super) log_syncing: Option<u64>,
     pub(super) log_resetting: bool,
@@ -495,6 +497,7 @@ impl World {
             requests: VecDeque::new(),
             work_scheduled: false,
             awake_turns: 0,
+            slept: Vec::new(),
             log_jobs: VecDeque::new(),
             log_syncing: None,
             log_resetting: false,
@@ -604,11 +607,18 @@ impl World {
 
     pub(super) fn tick(&mut self, place: usize, generation: u64) {
         let wall = self.hosts[place].wall_clock(self.now);
-        if self.mutant != Some(Mutant::NoWallClock) {
-            self.report(place, generation, NodeEvent::WallClock(wall));
-        }
-        self.report(place, generation, NodeEvent::Tick);
-        if let Some(process) = self.take_process(place, generation) {
+        let wall = (self.mutant != Some(Mutant::NoWallClock)).then_some(NodeEvent::WallClock(wall));
+        if let Some(mut process) = self.take_process(place, generation) {
+            let events = wall.into_iter().chain([NodeEvent::Tick]);
+            let now = self.hosts[place].clock(self.now);
+            if let Some(left) = process.node.rests_until().and_then(|until| until.checked_sub(now)) {
+                self.history.marks.hit(Mark::Rest);
+                process.slept.extend(events);
+                self.schedule(self.hosts[place].world_span(left), Occurrence::Work(place, generation));
+            } else {
+                process.reports.extend(events);
+                self.schedule_taken(place, &mut process);
+            }
             // A mark, or its answer, may have been lost with its link.
             self.send_marks(place, &process, None);
             self.put_back(place, process);

@@ -93,7 +93,7 @@ impl World {
         let Some(mut process) = self.take_process(place, generation) else { return };
         process.work_scheduled = false;
         let now = self.hosts[place].clock(self.now);
-        for event in std::mem::take(&mut process.reports) {
+        for event in process.slept.drain(..).chain(process.reports.drain(..)) {
             process.node.step(event, now);
         }
         for event in std::mem::take(&mut process.from_peers) {

@@ -1,0 +1,67 @@
+//! When heartbeats and the renewal of the lease leave, and how long an idle node may sleep between them.
+//!
+//! Owns: the beat; whether the node is at rest. Does not: sleep, or count ticks; the shell does.
+//! Invariants: rest ends long before an election or the end of a lease is due, so neither is late.
+//! Limits: `REST_AFTER`, `REST_SLACK`. See: docs/decisions/0077-idle-nodes-wake-together.md.
+
+use core::time::Duration;
+
+use quorate_state::CONTROL;
+
+use super::Node;
+use crate::consensus::group::{Group, Heartbeat};
+use crate::event::Event;
+use crate::limits::{BEAT, LEASE, REST_AFTER, REST_SLACK, TICK};
+use crate::stream::NodeStream;
+
+#[derive(Debug)]
+pub(super) struct Beat {
+    at: Duration,
+    /// Whether the last beat included quiet partitions.
+    was_full: bool,
+    /// When the node last had anything to do but beat.
+    stirred_at: Duration,
+}
+
+impl Beat {
+    pub(super) fn new(now: Duration) -> Beat {
+        Beat { at: now, was_full: true, stirred_at: now }
+    }
+
+    /// The heartbeats of a tick. They go by the time, because the ticks of a node at rest come together.
+    pub(super) fn tick(&mut self, now: Duration) -> Heartbeat {
+        if now + TICK / 2 < self.at + BEAT {
+            return Heartbeat::None;
+        }
+        (self.at, self.was_full) = (now, !self.was_full);
+        if self.was_full { Heartbeat::All } else { Heartbeat::UnlessQuiet }
+    }
+
+    /// A peer's message that is more than a heartbeat is answered at once, or leads to a write, which is an event of its own.
+    pub(super) fn note(&mut self, event: &Event, now: Duration) {
+        if !matches!(event, Event::Tick | Event::WallClock(_) | Event::Peer(..)) {
+            self.stirred_at = now;
+        }
+    }
+}
+
+impl Node {
+    /// At rest: until when the shell need not wake for a tick. Whenever it wakes, it first steps the ticks that it has slept through.
+    pub fn rests_until(&self) -> Option<Duration> {
+        // The others leave it to control's heartbeat to wake them, so their own leave with the answer.
+        let slack = if self.leads.contains(&CONTROL) { Duration::ZERO } else { REST_SLACK };
+        (self.now >= self.beat.stirred_at + REST_AFTER).then(|| self.beat.at + BEAT + slack)
+    }
+
+    /// Ends the rest if something is overdue.
+    pub(super) fn tick_rest(&mut self, now: Duration) {
+        let is_calm = self.config.site.is_none()
+            && self.lease.holds(now + LEASE / 2)
+            && !self.lease_table.as_ref().is_some_and(|table| table.is_one_ending(now))
+            && self.groups.values().all(Group::is_calm)
+            && !self.streams.values().any(NodeStream::holds_commands);
+        if !is_calm {
+            self.beat.stirred_at = now;
+        }
+    }
+}
