@@ -135,8 +135,8 @@ pub struct World {
     network: Network,
     clients: Vec<ModelClient>,
     pipes: BTreeMap<Conn, Pipe>,
-    /// When the lease of each node was last prolonged while no cut lay between it and a leader: until then all groups have heard it.
-    heard: BTreeMap<NodeId, Duration>,
+    /// When the lease of each node was last prolonged while no cut lay between it and a group's leader: until then that group has heard it.
+    heard: BTreeMap<(NodeId, GroupId), Duration>,
     /// The place of the node that last began to lead each group.
     leaders: BTreeMap<GroupId, usize>,
     last_conn: u64,

@@ -20,7 +20,7 @@ use crate::oracle::{Conn, Delivery, Event, History, MessageId, WillSent};
 /// A client that is back so soon after its node died cancels the will: a little less than the cluster gives it, for clocks differ.
 const RETURN: Duration = Duration::from_millis(4_500);
 
-/// What a node knew of the end of a connection is known to its partition by then, if all groups still hear the node.
+/// What a node knew of the end of a connection is known to its partition by then, if that still hears the node.
 const SETTLED: Duration = Duration::from_secs(5);
 
 /// Replicated time is stamped by leaders whose clocks differ a little from the world's.
@@ -36,7 +36,7 @@ struct Dying {
     said: bool,
     /// The client knows that it is over.
     over: Option<Duration>,
-    /// When all groups last heard its node, which then died or was declared dead.
+    /// When its partition last heard its node, which then died or was declared dead.
     last_heard: Option<Duration>,
     /// Nobody else had ended it.
     by_cluster: Option<Duration>,
@@ -308,6 +308,20 @@ mod tests {
         let mut missing = record([start(), vec![ended(true), over(), again()]].concat());
         missing.push(Duration::from_secs(60), connecting(99));
         assert_eq!(check(&missing), Ok(()), "nobody needs it");
+    }
+
+    #[test]
+    fn wait_for_the_client_counts_from_the_first_end_of_its_node() {
+        let ended = |held| Event::NodeEnded { conn: Conn(30), held, heard: Duration::ZERO };
+        let judged = |earlier: Vec<Event>| {
+            let mut history = record([start(), earlier].concat());
+            for event in [ended(true), over(), again(), came(7)] {
+                history.push(Duration::from_secs(30), event);
+            }
+            check(&history)
+        };
+        assert_eq!(judged(vec![ended(false)]), Ok(()), "it was declared dead long before it died");
+        assert!(judged(Vec::new()).is_err());
     }
 
     #[test]

@@ -22,6 +22,7 @@ use quorate_node::peer::PeerMessage;
 use quorate_node::routing::HAND_OVERS;
 use quorate_node::{Client, Context, Event as NodeEvent, LeaseRequests, RequestNumber, SystemTopics};
 use quorate_state::definitions::Revision;
+use quorate_state::hash::partition_of_client;
 use quorate_state::{ConnId, Incarnation, NodeId, Owner};
 
 use super::process::Process;
@@ -479,9 +480,13 @@ impl World {
         for (conn, held) in conns {
             let Some(pipe) = self.pipes.get(&conn) else { continue };
             let client = self.clients.get(pipe.client as usize);
-            if client.is_some_and(|client| client.plan.will_delay_s.is_some()) {
-                let heard =
-                    pipe.node.and_then(|(node, _)| self.heard.get(&node)).copied().unwrap_or_default();
+            if let Some(client) = client.filter(|client| client.plan.will_delay_s.is_some()) {
+                let home = partition_of_client(&client.plan.client_id, self.settings.cluster.partitions);
+                let heard = pipe
+                    .node
+                    .and_then(|(node, _)| self.heard.get(&(node, home)))
+                    .copied()
+                    .unwrap_or_default();
                 self.history.push(self.now, Event::NodeEnded { conn, held, heard });
             }
         }

@@ -249,10 +249,10 @@ impl World {
             Action::LeaseUntil(until) => {
                 process.lease_until = until;
                 // A lease that is given up ends at zero, and is no sign of a majority.
-                if !until.is_zero()
-                    && self.leaders.values().all(|leader| self.network.is_open(place, *leader))
-                {
-                    self.heard.insert(process.node.id(), self.now);
+                if !until.is_zero() {
+                    let reached =
+                        self.leaders.iter().filter(|(_, leader)| self.network.is_open(place, **leader));
+                    self.heard.extend(reached.map(|(group, _)| ((process.node.id(), *group), self.now)));
                 }
                 process.lease_incarnation = process.node.incarnation();
                 self.forge_barrier(process);
