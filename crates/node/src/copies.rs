@@ -1,9 +1,8 @@
-//! The cost of broadcasts: a command of twenty bytes can put a copy into every session of a partition.
+//! The cost of copies: a command of twenty bytes can put a message into every session of a partition, or send a thousand.
 //!
 //! Owns: the estimates, and the budget of a stream or a log. Does not: hold commands back; its users do.
-//! Invariants: estimates only pace the work, and never change its result. See: docs/decisions/0076-broadcasts-go-in-steps.md.
+//! Invariants: estimates only pace the work, and never change its result. See: docs/decisions/0076-copies-are-made-in-steps.md.
 
-use bytes::Bytes;
 use quorate_state::Partition;
 
 use crate::limits::APPLY_BYTES_MAX;
@@ -15,11 +14,9 @@ const PUBLISH_BYTES: u64 = 16;
 /// Where a step has room for so many messages to all subscriptions, matching each message twice costs more than it saves.
 const UNCOUNTED_MESSAGES: u64 = 512;
 
-/// About how many copies a command will make, if that matters in steps of `step` copies.
-pub fn of_command(machine: &Machine, command: &Bytes, step: u64) -> u64 {
-    let partition =
-        machine.partition().filter(|partition| partition.copies_max() * UNCOUNTED_MESSAGES > step);
-    partition.map_or(0, |partition| partition.copies_of(command))
+/// The partition, if it is large enough for its commands to be worth an estimate.
+pub fn estimator(machine: &Machine, step: u64) -> Option<&Partition> {
+    machine.partition().filter(|partition| partition.copies_max() * UNCOUNTED_MESSAGES > step)
 }
 
 /// The copies that a replica has made so far.
@@ -27,7 +24,7 @@ pub fn made(machine: &Machine) -> u64 {
     machine.partition().map_or(0, Partition::copies_made)
 }
 
-/// Bytes of entries that cannot make more than these copies with the present subscriptions.
+/// Bytes of entries whose publishes cannot make more than these copies with the present subscriptions.
 pub fn bytes_for(partition: &Partition, copies: u64) -> u64 {
     (copies * PUBLISH_BYTES / partition.copies_max().max(1)).min(APPLY_BYTES_MAX)
 }

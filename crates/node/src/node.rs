@@ -10,7 +10,6 @@
 
 mod barrier;
 mod beat;
-mod broadcasts;
 mod clients;
 mod connection;
 mod definitions;
@@ -21,6 +20,7 @@ mod flows;
 mod fresh_lease;
 mod leadership;
 mod lease;
+mod line;
 mod lingering;
 mod listing;
 mod local_routes;
@@ -230,8 +230,8 @@ pub struct Node {
     peers_up: BTreeSet<NodeId>,
     /// This node's commands that are not applied yet, by destination.
     streams: BTreeMap<GroupId, NodeStream<Op>>,
-    /// Publishes that wait for their turn in those streams.
-    broadcasts: broadcasts::Broadcasts,
+    /// Requests that wait for their turn in those streams.
+    line: line::Line,
     /// The partition that last used up the copies of a turn. Those after it come first in the next.
     copied_last: GroupId,
     /// As leader: how far each outbox is sent, by source and destination.
@@ -325,7 +325,7 @@ impl Node {
             to_self: VecDeque::new(),
             peers_up: BTreeSet::new(),
             streams: BTreeMap::new(),
-            broadcasts: broadcasts::Broadcasts::default(),
+            line: line::Line::default(),
             copied_last: CONTROL,
             outboxes: BTreeMap::new(),
             leader_hints: BTreeMap::new(),
@@ -494,7 +494,7 @@ impl Node {
             Event::SiteUp(peer) => self.site_link(peer, true),
             Event::SiteDown(peer) => self.site_link(peer, false),
             Event::Site(from, message) => self.site_message(from, message),
-            Event::Client(conn, request) => self.client_request(conn, request, now),
+            Event::Client(conn, request) => self.take_request(conn, request),
             Event::LeaseWanted(request) => self.lease.want(request),
             Event::Persisted(ticket) => {
                 self.disk.done(ticket, now);
@@ -557,7 +557,7 @@ impl Node {
         self.turn.copies_left = self.copies_per_step();
         // Each pass may hand this node messages to itself.
         for _ in 0..limits::PASSES_PER_TURN_MAX {
-            self.release_broadcasts();
+            self.move_line();
             self.send_streams(now);
             self.request_awaited_lease(now);
             self.deliver_to_self(now);
@@ -610,7 +610,7 @@ impl Node {
     fn has_work_for_a_pass(&self) -> bool {
         !self.to_self.is_empty()
             || self.groups.awake().any(Group::has_work)
-            || self.broadcasts_waiting()
+            || self.line_can_move()
             || self.streams_waiting(self.now)
             || self.proposals_waiting(self.now)
             || self.rounds_waiting()
@@ -642,7 +642,7 @@ impl Node {
     /// Too much waits for groups to apply it: hand over no more client requests until this is false again.
     pub fn congested(&self) -> bool {
         let memory = &self.config.memory;
-        let mut all = self.broadcasts.bytes();
+        let mut all = self.line.bytes();
         all >= memory.stream_bytes_max
             || self.streams.values().any(|stream| {
                 all = all.saturating_add(stream.bytes());

@@ -110,7 +110,7 @@ impl<Op> NodeStream<Op> {
         self.copies.charge(copies, self.applied + self.queue.len() as u64, step);
     }
 
-    /// Whether a step of copies is underway, so that further broadcasts should wait.
+    /// Whether a step of copies is underway, so that further ones should wait.
     pub fn is_copying(&self) -> bool {
         self.copies.is_spent(self.applied)
     }

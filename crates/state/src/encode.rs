@@ -279,15 +279,11 @@ pub(crate) enum CommandView<'a> {
 }
 
 impl<'a> CommandView<'a> {
-    /// The message of a command that goes to subscribers. Other commands are not read.
-    pub(crate) fn fanned_out(reader: Reader<'a>) -> Option<MessageView<'a>> {
+    /// Reads a command only if its kind can move many messages.
+    pub(crate) fn read_if_copying(reader: Reader<'a>) -> Option<Self> {
         let mut head = reader;
-        match matches!(head.u8(), Ok(tag::PUBLISH | tag::FORWARD)).then(|| Self::read(reader))? {
-            Ok(Self::Publish { message, fan_out: true, .. }) if message.qos != QoS::AtMostOnce => {
-                Some(message)
-            }
-            Ok(_) | Err(_) => None,
-        }
+        let copies = matches!(head.u8(), Ok(tag::PUBLISH | tag::FORWARD | tag::CONNECT | tag::ACKNOWLEDGE));
+        copies.then(|| Self::read(reader).ok())?
     }
 
     /// Reads a command that fills the window.

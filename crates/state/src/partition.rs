@@ -37,6 +37,7 @@ use crate::will::{DueWills, OwedWill};
 use crate::wire::Reader;
 
 mod checkpoint;
+mod copies;
 mod expire;
 mod explain;
 mod fit;
@@ -666,9 +667,10 @@ impl Apply for Partition {
     }
 
     fn command(&mut self, place: Place, command: Reader<'_>, effects: &mut Vec<Effect>) {
+        let earlier = effects.len();
         match CommandView::read(command) {
             Ok(CommandView::Publish { message, store_retained, fan_out, has_origin }) => {
-                self.publish(place, (&message, has_origin), store_retained, fan_out, effects);
+                return self.publish(place, (&message, has_origin), store_retained, fan_out, effects);
             }
             Ok(CommandView::Acknowledge { session, epoch, packet_ids }) => {
                 self.answered(
@@ -707,6 +709,7 @@ impl Apply for Partition {
             Ok(CommandView::Other(command)) => self.other(place, command, effects),
             Err(_) => self.state.reply(place, Reply::refused("the command cannot be read"), effects),
         }
+        self.count_sent(effects, earlier);
     }
 }
 

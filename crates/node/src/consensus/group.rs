@@ -717,11 +717,11 @@ impl Group {
         let mut builder = BatchBuilder::new(stamp);
         let bytes_max =
             if self.id == CONTROL { limits::CONTROL_ENTRY_BYTES_MAX } else { limits::ENTRY_BYTES_MAX };
-        let mut copies = 0;
+        let (estimator, mut copies) = (copies::estimator(&self.machine, step), 0);
         let admits = |command: &Bytes| {
             let has_room = copies < step;
             if has_room {
-                copies += copies::of_command(&self.machine, command, step);
+                copies += estimator.map_or(0, |partition| partition.copies_of(command));
             }
             has_room
         };

@@ -88,17 +88,6 @@ enum End {
 impl Node {
     pub(super) fn client_request(&mut self, conn: ConnId, request: ClientRequest, now: Duration) {
         self.route_resumed();
-        if request.precedes_its_lease() {
-            self.want_fresh_lease();
-        }
-        if !matches!(
-            request,
-            ClientRequest::Publish { .. }
-                | ClientRequest::Acknowledged { .. }
-                | ClientRequest::Received { .. }
-        ) {
-            self.release_broadcasts_of(conn);
-        }
         match request {
             // Unanswered, so the client sends it again when it has reconnected.
             ClientRequest::Publish { .. }
@@ -106,7 +95,11 @@ impl Node {
             | ClientRequest::PublishIdentified { .. }
                 if self.is_pausing() => {}
             ClientRequest::Connect(request) => self.connect(conn, *request),
-            ClientRequest::Publish { number, targets } => self.publish(conn, number, targets),
+            ClientRequest::Publish { number, targets } => {
+                for (group, command) in targets {
+                    self.push_encoded(group, command, Op::Publish(conn, number));
+                }
+            }
             ClientRequest::PublishOnce { number, group, command, direct } => {
                 self.push_encoded(group, command, Op::PublishOnce(conn, number, direct));
             }

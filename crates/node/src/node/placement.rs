@@ -415,10 +415,10 @@ impl Node {
         if incarnation <= self.incarnation {
             return;
         }
+        self.move_line();
         self.incarnation = incarnation;
         self.renewing = false;
         self.streams.clear();
-        self.broadcasts = Default::default();
         self.connections.forget_old();
         self.wills.forget();
         self.wills_routed.clear();

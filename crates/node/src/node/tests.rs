@@ -20,9 +20,9 @@ use crate::edge::{ClientEvent, ClientRequest, ConnectRequest, PublishOutcome};
 use crate::lease_requests::LeaseRequests;
 use crate::routing::Routing;
 
-mod broadcasts;
 mod catch_up;
 mod checkpoints;
+mod copies;
 mod definitions;
 mod disk;
 mod duty;

@@ -5,13 +5,12 @@
 //! Invariants: a session gets at most one copy, with the highest QoS of its matching subscriptions and all their
 //! identifiers; a refused message changes nothing but counters. Spec: MQTT 5, 3.3.4, 3.3.1.3 and 3.8.3.1.
 
-use bytes::Bytes;
 use quorate_codec::QoS;
 
 use crate::config::Overflow;
 use crate::delivery::{QUOTA_REFUSAL, dropped};
 use crate::effect::{DropReason, Effect, Reply};
-use crate::encode::{CommandView, MessageView};
+use crate::encode::MessageView;
 use crate::expiry::Expires;
 use crate::flow::FlowKind;
 use crate::group_state::Place;
@@ -22,7 +21,6 @@ use crate::queue::Queued;
 use crate::retained::{RetainedMessage, topic_name};
 use crate::session::{Session, dirty};
 use crate::subscription::Interest;
-use crate::wire::Reader;
 
 /// A subscription that matches the message.
 #[derive(Clone, Copy, Debug)]
@@ -38,29 +36,6 @@ struct Copy {
 }
 
 impl Partition {
-    /// How many copies an encoded command would make now: one for each matching subscription beyond the first. That is the work which
-    /// its size does not show.
-    #[must_use]
-    pub fn copies_of(&self, command: &Bytes) -> u64 {
-        let mut matches = 0;
-        if let Some(message) = CommandView::fanned_out(Reader::new(command)) {
-            self.filters.match_topic(message.topic, |subscribers| matches += subscribers.len() as u64);
-        }
-        matches.saturating_sub(1)
-    }
-
-    /// The most copies that any command could make now.
-    #[must_use]
-    pub fn copies_max(&self) -> u64 {
-        self.totals.subscriptions.saturating_sub(1)
-    }
-
-    /// The copies that this replica has made since it was loaded, including those of refused messages.
-    #[must_use]
-    pub fn copies_made(&self) -> u64 {
-        self.copies_made
-    }
-
     pub(super) fn publish(
         &mut self,
         place: Place,

@@ -268,10 +268,18 @@ fn messages_flow_during_a_burst_to_a_hundred_thousand_sessions() {
         run.watch("burst on two nodes", |cluster| publish(cluster, second, false, 0));
         run.watch("catch up", |cluster| cluster.restart(2).and_then(|()| cluster.wait_ready(2)).unwrap());
         run.restart();
-        visit_sessions(&run.cluster, 1000, |number, raw, _| {
-            topics
-                .iter()
-                .for_each(|topic| assert_eq!(raw.receive().unwrap().topic, *topic, "session {number}"));
+        run.watch("a tenth returns", |cluster| {
+            let open = |number: usize| {
+                let mut raw = Raw::open(cluster.node(number % 3).mqtt_port).unwrap();
+                raw.send(&Connect::durable(&format!("pump-{number}")).encode()).unwrap();
+                raw
+            };
+            for mut raw in (0..count / 10).map(open).collect::<Vec<_>>() {
+                assert!(matches!(raw.read().unwrap(), Some(Packet::Connack { reason: 0, present: true })));
+                for topic in &topics {
+                    assert!(matches!(raw.read().unwrap(), Some(Packet::Publish(got)) if got.topic == *topic));
+                }
+            }
         });
         run.end();
     }

@@ -1,4 +1,4 @@
-//! Bursts of messages to many durable sessions.
+//! Bursts of messages to many durable sessions, and their backlogs.
 
 use super::*;
 
@@ -7,14 +7,19 @@ const PARTITIONS: [GroupId; 4] = [GroupId(1), GroupId(2), GroupId(3), GroupId(4)
 const COPIES: u64 = 5;
 const STEP: u64 = 2 * COPIES;
 const BURST: u64 = 100;
+const FLEET: u64 = 4 * (COPIES + 1);
+
+fn fleet() -> impl Iterator<Item = String> {
+    let of = |group| (0..).map(|number| format!("d{number}")).filter(move |id| home(id) == group);
+    PARTITIONS.into_iter().flat_map(move |group| of(group).take(COPIES as usize + 1))
+}
 
 /// Node 1 has publishers on connections 1 and 2. The subscribers of `all` are on node 2.
 fn with_fleet() -> World {
     let mut world = World::new(3);
     world.members.values_mut().for_each(|member| member.node.config.copies_per_step_max = 4 * STEP);
     world.until("ready", World::ready);
-    let of = |group| (0..).map(|number| format!("d{number}")).filter(move |id| home(id) == group);
-    for (id, conn) in PARTITIONS.into_iter().flat_map(|group| of(group).take(COPIES as usize + 1)).zip(1..) {
+    for (id, conn) in fleet().zip(1..) {
         world.connect(2, conn, &id, DURABLE);
         world.subscribe(2, conn, "all");
     }
@@ -46,7 +51,7 @@ fn assert_applied_in_steps(world: &World, copies: u64) {
     for (id, member) in &world.members {
         assert_eq!(copies_made(&member.node), copies, "node {id}");
         assert!(member.most_copies < 2 * STEP, "node {id} made {} in a turn", member.most_copies);
-        assert_eq!(member.node.broadcasts.bytes(), 0);
+        assert_eq!(member.node.line.bytes(), 0);
     }
 }
 
@@ -134,4 +139,45 @@ fn long_line_stops_the_intake_until_it_has_moved() {
     assert!(world.members[&NodeId(1)].node.congested());
     world.drain();
     assert!(!world.members[&NodeId(1)].node.congested());
+}
+
+/// The fleet has missed a burst, and has sent its CONNECTs to node 1, on the connections from 100.
+fn with_returning_fleet() -> World {
+    let mut world = with_fleet();
+    (1..=FLEET).for_each(|conn| world.request(2, conn, ClientRequest::Closed { expiry: None, normal: true }));
+    burst(&mut world, 1, BURST, &PARTITIONS);
+    world.drain();
+    fleet().zip(100..).for_each(|(id, conn)| world.begin_connect(1, conn, &id, DURABLE));
+    world
+}
+
+#[test]
+fn backlogs_of_a_returning_fleet_are_sent_in_steps_that_others_can_pass() {
+    let mut world = with_returning_fleet();
+    let last = 100 + FLEET - 1;
+    // The first window follows CONNECT, and the others follow acknowledgements.
+    for round in 1..=3 {
+        world.publish(1, 2, round, "other", PARTITIONS[3], false);
+        drain_until(&mut world, |world| world.applied(1, 2).contains(&round));
+        assert_eq!(world.delivered(1, last).len() as u64, (round - 1) * 10);
+        world.drain();
+        assert_applied_in_steps(&world, BURST * COPIES * 4 + round * FLEET * 9);
+        for conn in 100..=last {
+            assert_eq!(world.delivered(1, conn), (1..=round * 10).map(|n| n.to_string()).collect::<Vec<_>>());
+            let packet_ids =
+                (round * 10 - 9..=round * 10).map(|id| PacketId::new(id as u16).unwrap()).collect();
+            world.request(1, conn, ClientRequest::Acknowledged { packet_ids });
+        }
+    }
+}
+
+#[test]
+fn connect_in_the_line_is_refused_when_its_node_is_declared_dead() {
+    let mut world = with_returning_fleet();
+    world.members.get_mut(&NodeId(1)).unwrap().node.give_up_incarnation();
+    world.turn(NodeId(1));
+    assert!(matches!(
+        world.events(1, 100 + FLEET - 1),
+        [ClientEvent::Refused(ReasonCode::SERVER_UNAVAILABLE)]
+    ));
 }

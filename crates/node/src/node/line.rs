@@ -1,0 +1,204 @@
+//! Requests that make many copies of messages, before they enter this node's streams.
+//!
+//! Owns: their line. All clients of a node share its streams, and would otherwise wait for the whole of a burst or a backlog.
+//! Invariants: a connection's requests keep their order; connections take turns; the end of a connection waits for no turn.
+//! Limits: the line counts as a stream in [`Node::congested`]. Spec: contract D15. See: docs/decisions/0076-copies-are-made-in-steps.md.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use quorate_state::hash::partition_of_client;
+use quorate_state::{ConnId, GroupId};
+
+use super::Node;
+use crate::copies;
+use crate::edge::ClientRequest;
+use crate::stream::NodeStream;
+
+/// Requests that wait for a step, and those that their connections made after them.
+#[derive(Debug, Default)]
+pub(super) struct Line {
+    held: BTreeMap<ConnId, VecDeque<Waiting>>,
+    /// The same connections, by the stream that their next request waits for, longest waiting first. No list is empty.
+    parked: BTreeMap<GroupId, VecDeque<ConnId>>,
+    /// Those whose next request has not been looked at.
+    fresh: VecDeque<ConnId>,
+    bytes: usize,
+}
+
+#[derive(Debug)]
+struct Waiting {
+    request: ClientRequest,
+    bytes: usize,
+    cost: Cost,
+}
+
+/// About so many copies in each of these groups.
+#[derive(Debug, Default)]
+struct Cost {
+    copies: u64,
+    groups: Vec<GroupId>,
+}
+
+impl Cost {
+    fn of(copies: u64, groups: impl IntoIterator<Item = GroupId>) -> Option<Cost> {
+        (copies > 0).then(|| Cost { copies, groups: groups.into_iter().collect() })
+    }
+}
+
+impl Line {
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    fn hold(&mut self, conn: ConnId, waiting: Waiting) {
+        self.bytes += waiting.bytes;
+        let held = self.held.entry(conn).or_default();
+        if held.is_empty() {
+            self.fresh.push_back(conn);
+        }
+        held.push_back(waiting);
+    }
+
+    fn unpark(&mut self, group: GroupId) -> Option<ConnId> {
+        let parked = self.parked.get_mut(&group)?;
+        let conn = parked.pop_front();
+        if parked.is_empty() {
+            self.parked.remove(&group);
+        }
+        conn
+    }
+
+    /// Takes the next request of a connection that is in no list. If it has more, it is fresh again.
+    fn pop(&mut self, conn: ConnId) -> Option<Waiting> {
+        let held = self.held.get_mut(&conn)?;
+        let waiting = held.pop_front()?;
+        if held.is_empty() {
+            self.held.remove(&conn);
+        } else {
+            self.fresh.push_back(conn);
+        }
+        Some(waiting)
+    }
+}
+
+impl Node {
+    /// The copies that one partition makes in a step, and this node in a turn.
+    pub(super) fn copies_per_step(&self) -> u64 {
+        self.config.copies_per_step_max.div_ceil(self.config.cluster.partitions.into())
+    }
+
+    /// Carries a request out, now or when its turn comes.
+    pub(super) fn take_request(&mut self, conn: ConnId, request: ClientRequest) {
+        if request.precedes_its_lease() {
+            self.want_fresh_lease();
+        }
+        let cost =
+            self.cost(conn, &request).or_else(|| self.line.held.contains_key(&conn).then(Cost::default));
+        if let Some(cost) = cost {
+            match bytes_in_line(&request) {
+                Some(bytes) => return self.line.hold(conn, Waiting { request, bytes, cost }),
+                None => self.release_all_of(conn),
+            }
+        }
+        self.client_request(conn, request, self.now);
+    }
+
+    /// Carries out the requests whose turn has come.
+    pub(super) fn move_line(&mut self) {
+        while let Some(conn) = self.next_in_line() {
+            let next = self.line.held.get(&conn).and_then(VecDeque::front);
+            let groups = next.into_iter().flat_map(|waiting| &waiting.cost.groups);
+            if let Some(busy) = groups.copied().find(|group| self.is_copying(*group)) {
+                self.line.parked.entry(busy).or_default().push_back(conn);
+            } else if let Some(waiting) = self.line.pop(conn) {
+                self.let_go(conn, waiting);
+            }
+        }
+    }
+
+    /// Whether [`Node::move_line`] would do anything.
+    pub(super) fn line_can_move(&self) -> bool {
+        !self.line.fresh.is_empty() || self.freed_stream().is_some()
+    }
+
+    fn next_in_line(&mut self) -> Option<ConnId> {
+        match self.freed_stream() {
+            Some(group) => self.line.unpark(group),
+            None => self.line.fresh.pop_front(),
+        }
+    }
+
+    fn freed_stream(&self) -> Option<GroupId> {
+        self.line.parked.keys().copied().find(|group| !self.is_copying(*group))
+    }
+
+    fn is_copying(&self, group: GroupId) -> bool {
+        // The streams of a dead incarnation never move, and its requests must not outlive it.
+        !self.renewing && self.streams.get(&group).is_some_and(NodeStream::is_copying)
+    }
+
+    fn release_all_of(&mut self, conn: ConnId) {
+        self.line.fresh.retain(|other| *other != conn);
+        self.line.parked.retain(|_, parked| {
+            parked.retain(|other| *other != conn);
+            !parked.is_empty()
+        });
+        for waiting in self.line.held.remove(&conn).unwrap_or_default() {
+            self.let_go(conn, waiting);
+        }
+    }
+
+    fn let_go(&mut self, conn: ConnId, Waiting { request, bytes, cost }: Waiting) {
+        self.line.bytes -= bytes;
+        self.client_request(conn, request, self.now);
+        let step = self.copies_per_step();
+        for group in cost.groups {
+            self.streams.entry(group).or_default().charge(cost.copies, step);
+        }
+    }
+
+    /// As far as the replicas on this node can tell.
+    fn cost(&self, conn: ConnId, request: &ClientRequest) -> Option<Cost> {
+        let partitions = self.config.cluster.partitions;
+        let estimator = |group| copies::estimator(self.groups.get(&group)?.machine(), self.copies_per_step());
+        match request {
+            // Sessions are spread by hash, so a broadcast goes to most partitions, and any of them can speak for all.
+            ClientRequest::Publish { targets, .. } if targets.len() * 2 > partitions as usize => {
+                let copies = targets
+                    .iter()
+                    .find_map(|(group, command)| Some(estimator(*group)?.copies_of(command)))?;
+                Cost::of(copies, targets.iter().map(|(group, _)| *group))
+            }
+            ClientRequest::Connect(connect) => {
+                let home = partition_of_client(connect.client_id.as_str(), partitions);
+                Cost::of(
+                    estimator(home)?.copies_of_connect(connect.client_id.as_str(), connect.receive_max),
+                    [home],
+                )
+            }
+            ClientRequest::Acknowledged { packet_ids } if packet_ids.len() > 1 => {
+                let (home, held) = self.held(conn)?;
+                Cost::of(estimator(home)?.copies_of_acknowledgements(held.session, packet_ids.len()), [home])
+            }
+            _ => None,
+        }
+    }
+}
+
+/// `None` for the kinds that do not wait, and take their connection's earlier requests along.
+fn bytes_in_line(request: &ClientRequest) -> Option<usize> {
+    let content = match request {
+        // Its commands share their bytes.
+        ClientRequest::Publish { targets, .. } => {
+            size_of_val(&**targets) + targets.first().map_or(0, |(_, command)| command.len())
+        }
+        ClientRequest::Acknowledged { packet_ids } | ClientRequest::Received { packet_ids } => {
+            size_of_val(&**packet_ids)
+        }
+        ClientRequest::Connect(connect) => {
+            size_of_val(&**connect) + connect.will.as_ref().map_or(0, |will| will.message.encoded_len())
+        }
+        _ => return None,
+    };
+    Some(size_of::<Waiting>() + content)
+}

@@ -1,0 +1,67 @@
+//! The work of a command that its size does not show.
+//!
+//! A *copy* is a message that one command puts into a session or sends from its queue, beyond the first.
+//! Does not: change the state; nodes pace their work by these counts. See: docs/decisions/0076-copies-are-made-in-steps.md.
+
+use bytes::Bytes;
+use quorate_codec::QoS;
+
+use crate::effect::Effect;
+use crate::encode::CommandView;
+use crate::ids::SessionId;
+use crate::partition::Partition;
+use crate::wire::Reader;
+
+impl Partition {
+    /// About how many copies an encoded command would make now.
+    #[must_use]
+    pub fn copies_of(&self, command: &Bytes) -> u64 {
+        match CommandView::read_if_copying(Reader::new(command)) {
+            Some(CommandView::Publish { message, fan_out: true, .. }) if message.qos != QoS::AtMostOnce => {
+                let mut matches = 0;
+                self.filters.match_topic(message.topic, |subscribers| matches += subscribers.len() as u64);
+                matches.saturating_sub(1)
+            }
+            Some(CommandView::Connect { connect, .. }) => {
+                self.copies_of_connect(connect.client_id.as_str(), connect.receive_max)
+            }
+            Some(CommandView::Acknowledge { session, packet_ids, .. }) => {
+                self.copies_of_acknowledgements(session, packet_ids.packet_ids().count())
+            }
+            Some(_) | None => 0,
+        }
+    }
+
+    /// The same for a CONNECT, which fills the session's window.
+    #[must_use]
+    pub fn copies_of_connect(&self, client_id: &str, receive_max: u16) -> u64 {
+        let session = self.sessions.by_client(client_id);
+        let waiting = session.map_or(0, |session| session.unsent_messages() + session.inflight.len() as u64);
+        waiting.min(receive_max.min(self.config.inflight_max).into()).saturating_sub(1)
+    }
+
+    /// The same for acknowledgements, which make room in it.
+    #[must_use]
+    pub fn copies_of_acknowledgements(&self, session: SessionId, count: usize) -> u64 {
+        let waiting = self.sessions.get(session).map_or(0, |session| session.queue.len());
+        waiting.min(count as u64).saturating_sub(1)
+    }
+
+    /// The most copies that a publish could make now.
+    #[must_use]
+    pub fn copies_max(&self) -> u64 {
+        self.totals.subscriptions.saturating_sub(1)
+    }
+
+    /// The copies that this replica has made since it was loaded, including those of refused messages.
+    #[must_use]
+    pub fn copies_made(&self) -> u64 {
+        self.copies_made
+    }
+
+    /// Counts what a command has sent from queues: its effects follow the `earlier` ones.
+    pub(super) fn count_sent(&mut self, effects: &[Effect], earlier: usize) {
+        let sent = effects.iter().skip(earlier).filter(|effect| matches!(effect, Effect::Deliver(_)));
+        self.copies_made += sent.skip(1).count() as u64;
+    }
+}
