@@ -1,4 +1,4 @@
-//! The cost of copies: a command of twenty bytes can put a message into every session of a partition, or send a thousand.
+//! The cost of copies: a command of twenty bytes can put a message into every session of a partition, or send hundreds.
 //!
 //! Owns: the estimates, and the budget of a stream or a log. Does not: hold commands back; its users do.
 //! Invariants: estimates only pace the work, and never change its result. See: docs/decisions/0076-copies-are-made-in-steps.md.

@@ -255,7 +255,8 @@ fn messages_flow_during_a_burst_to_a_hundred_thousand_sessions() {
     for count in [10_000, 100_000] {
         let mut run = Run::start("broadcast", count);
         visit_sessions(&run.cluster, count, |_, raw, _| raw.subscribe("fleet/+").unwrap());
-        let topics: Vec<String> = (0..300).map(|number| format!("fleet/{number}")).collect();
+        // They fit in one window, so a client that returns gets all without acknowledging any.
+        let topics: Vec<String> = (0..250).map(|number| format!("fleet/{number}")).collect();
         let (first, second) = topics.split_at(200);
         let took = run.watch("burst", |cluster| {
             let begin = Instant::now();
