@@ -295,7 +295,10 @@ impl Cluster {
     /// When it cannot be written.
     pub fn configure(&self, place: usize) -> Result<()> {
         let node = self.node(place)?;
-        std::fs::write(self.config(&node.name), self.config_text(node))?;
+        // The node may be starting, and would take a truncated file for one that leaves everything at its default.
+        let (file, draft) = (self.config(&node.name), self.dir.join("draft.toml"));
+        std::fs::write(&draft, self.config_text(node))?;
+        std::fs::rename(draft, file)?;
         Ok(())
     }
 
