@@ -156,20 +156,17 @@ impl Node {
         for (from, to) in keys {
             let Some(leader) = self.reachable_leader(to) else { continue };
             let Some(outbox) = self.outboxes.get_mut(&(from, to)) else { continue };
+            let Some(group) = self.groups.get(&from) else { continue };
+            // An earlier leader may have got further. A deposed leader of `to` that asks for those commands must not be answered in a loop.
+            outbox.known_to_be_applied(group.machine().outbox_span(to).0, now);
             let Some(start) = outbox.read_from(leader, now) else { continue };
             let confirmed = outbox.applied();
-            let Some(group) = self.groups.get(&from) else { continue };
             let last = group.machine().outbox_last(to);
             if start <= last && start > outbox.last_due(last, group.machine().outbox_awaited(to)) {
                 continue;
             }
             let commands = group.machine().outbox(to, start, SEND_BYTES_MAX);
             let Some(first) = commands.first().map(|(first, _)| *first) else {
-                // An earlier leader has told the state that all is applied.
-                let (applied, _) = group.machine().outbox_span(to);
-                if let Some(outbox) = self.outboxes.get_mut(&(from, to)) {
-                    outbox.known_to_be_applied(applied, now);
-                }
                 continue;
             };
             let commands: Vec<Bytes> =
