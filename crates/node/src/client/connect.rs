@@ -20,7 +20,7 @@ use super::publish::encode_properties;
 use super::worker::{is_worker, note_property};
 use super::{Client, Context, DurableSession, Phase, Pressure, Principal, positions, text};
 use crate::durable::Durable;
-use crate::edge::{ClientOutput, ClientRequest, ConnectRequest, Lineage, LocalChange};
+use crate::edge::{ClientOutput, ClientRequest, ConnectRequest, Lineage};
 use crate::system_topics::is_read_only;
 
 impl Client {
@@ -175,7 +175,7 @@ impl Client {
         let transient = expiry == SessionExpiry::AtClose && !session_present.get();
         self.phase = Phase::Open { durable: (!transient).then_some(session) };
         if *session_present.get() {
-            out.local.push(LocalChange::Resumed);
+            self.subscribing.fence(out);
         }
         self.resume_subscriptions(subscriptions, out);
         self.review_subscriptions(None, out);

@@ -50,6 +50,9 @@ enum Marks {
     /// Not known.
     #[default]
     Unasked,
+    /// Not known, and the connection of a resumed session may still drop what they forward. Their answer to a mark comes after the one
+    /// that lifts this fence.
+    Fenced,
     /// Other nodes were asked; from `until` on it goes without their answers.
     Asked { until: Duration },
     /// It has, for each SUBSCRIBE that was read until now.
@@ -125,7 +128,7 @@ impl Subscribing {
     pub(super) fn waits_until(&self) -> Option<Duration> {
         match self.marks {
             Marks::Asked { until } => Some(until),
-            Marks::Unasked | Marks::Answered => None,
+            Marks::Unasked | Marks::Fenced | Marks::Answered => None,
         }
     }
 
@@ -138,7 +141,19 @@ impl Subscribing {
 
     /// Nothing is left of what was read before the marks.
     pub(super) fn forget_marks(&mut self) {
-        self.marks = Marks::Unasked;
+        if !self.is_fenced() {
+            self.marks = Marks::Unasked;
+        }
+    }
+
+    /// The session is resumed, so its client may have had elsewhere what other nodes have forwarded until now.
+    pub(super) fn fence(&mut self, out: &mut ClientOutput) {
+        self.marks = Marks::Fenced;
+        out.local.push(LocalChange::Resumed);
+    }
+
+    fn is_fenced(&self) -> bool {
+        matches!(self.marks, Marks::Fenced)
     }
 
     fn must_wait(&mut self, out: &mut ClientOutput, now: Duration) -> bool {
@@ -149,7 +164,7 @@ impl Subscribing {
                 self.marks = Marks::Answered;
                 return false;
             }
-            Marks::Unasked => {}
+            Marks::Unasked | Marks::Fenced => {}
         }
         self.last_mark += 1;
         self.marks = Marks::Asked { until: now + MARKS_WAIT_MAX };
@@ -193,7 +208,9 @@ impl Client {
         let direct =
             |qos: QoS, filter: &TopicFilter| (transient || qos == QoS::AtMostOnce) && !filter.is_shared();
         let direct = subscribe.filters.iter().any(|(filter, options)| direct(options.qos, filter));
-        direct && self.subscribing.must_wait(out, now)
+        // Any subscription takes QoS 0 directly, and no fence may drop that after SUBACK (D10).
+        let may_be_fenced = self.subscribing.is_fenced() || self.subscribing.waits_until().is_some();
+        (direct || may_be_fenced) && self.subscribing.must_wait(out, now)
     }
 
     /// SUBSCRIBE was read.

@@ -185,8 +185,22 @@ fn direct_subscription_is_begun_when_the_marks_are_answered() {
 }
 
 #[test]
-fn only_subscriptions_that_take_directly_wait_for_marks() {
+fn first_subscription_of_a_resumed_session_waits_until_its_fence_is_lifted() {
     let mut harness = Harness::durable();
+    harness.peers_answer = false;
+    harness.send(subscribe(1, &[("a", ONE)]));
+    harness.timeout();
+    assert_eq!((harness.requests().len(), harness.marks.len()), (0, 1));
+    harness.event(ClientEvent::Marked(1));
+    harness.send(subscribe(2, &[("b", ONE)]));
+    assert_eq!((harness.requests().len(), harness.marks.len()), (2, 1));
+}
+
+#[test]
+fn only_subscriptions_that_take_directly_wait_for_marks() {
+    let mut harness = Harness::new(ProtocolVersion::V5);
+    let connect = Connect { session_expiry_s: Some(60), ..connect(ProtocolVersion::V5, "me") };
+    harness.open(connect, false, SessionExpiry::After(60), vec![]);
     harness.peers_answer = false;
     harness.send(subscribe(1, &[("a", ONE), ("$share/g/a", ZERO)]));
     assert_eq!((harness.requests().len(), harness.marks.len()), (1, 0));
