@@ -3,7 +3,7 @@
 //! Owns: the requests of a client connection to its node, the node's events to it, and direct deliveries.
 //! Does not: act. Limits: the shell bounds the queues that carry these; see each type.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use quorate_codec::{PacketId, QoS, ReasonCode, Text, TopicFilter};
@@ -363,26 +363,38 @@ pub struct SessionDelivery {
 pub struct DirectMessage {
     /// The message, as published. RETAIN is the publisher's flag.
     pub message: Message,
+    /// Shared by all connections for which the message waits.
+    copy: OnceLock<Arc<DirectMessage>>,
 }
 
 impl DirectMessage {
+    /// Takes a message without copying it.
+    #[must_use]
+    pub fn new(message: Message) -> DirectMessage {
+        DirectMessage { message, copy: OnceLock::new() }
+    }
+
     /// Bytes of its topic, properties and payload.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.message.topic.text().len() + self.message.properties.len() + self.message.payload.len()
     }
 
-    /// A small message is copied: it shares the storage of all that its publisher sent with it, and would keep that in memory. A large
-    /// one is much of that storage, and may wait for many sessions.
+    /// A small message is copied, once: it shares the storage of all that its publisher sent with it, and would keep that in memory. A large
+    /// one is much of that storage.
     pub(crate) fn compacted(self: &Arc<Self>) -> Arc<Self> {
         if self.bytes() > QUEUED_COPY_BYTES_MAX {
             return Arc::clone(self);
         }
+        Arc::clone(self.copy.get_or_init(|| self.copied()))
+    }
+
+    fn copied(&self) -> Arc<Self> {
         let message = &self.message;
         let topic = message.topic.copied();
         let [properties, payload] =
             [&message.properties, &message.payload].map(|bytes| Bytes::copy_from_slice(bytes));
-        Arc::new(DirectMessage { message: Message { topic, properties, payload, ..*message } })
+        Arc::new(DirectMessage::new(Message { topic, properties, payload, ..*message }))
     }
 }
 

@@ -618,7 +618,7 @@ impl PeerMessage {
             }
             15 => {
                 let message = Message::decode(&reader.0).map_err(|_| Malformed("message"))?;
-                return Ok(PeerMessage::Forward(Arc::new(DirectMessage { message })));
+                return Ok(PeerMessage::Forward(Arc::new(DirectMessage::new(message))));
             }
             16 => {
                 let draw = Draw(reader.u64("draw")?);
@@ -627,7 +627,7 @@ impl PeerMessage {
                     shares.push(read_filter(&mut reader)?);
                 }
                 let message = Message::decode(&reader.0).map_err(|_| Malformed("message"))?;
-                let message = Arc::new(DirectMessage { message });
+                let message = Arc::new(DirectMessage::new(message));
                 return Ok(PeerMessage::ForwardShared { draw, shares, message });
             }
             17 => read_counters(&mut reader)?,

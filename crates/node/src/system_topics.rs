@@ -68,7 +68,7 @@ impl SystemTopics {
             if let Some(kept) = kept.filter(|kept| kept.message.payload == payload.as_bytes()) {
                 self.values.insert(topic.into(), kept);
             } else if let Some(message) = message(&topic, payload) {
-                let message = Arc::new(DirectMessage { message });
+                let message = Arc::new(DirectMessage::new(message));
                 changed.push(Arc::clone(&message));
                 self.values.insert(topic.into(), message);
             }

@@ -143,11 +143,11 @@ fn frames() -> Vec<PeerMessage> {
         PeerMessage::RetainedQuery { group, query, filter, after: Some(topic()), until: LogIndex(u64::MAX) },
         PeerMessage::RetainedPage { query, messages: vec![(body, Some(3))], next: Some(topic()) },
         PeerMessage::RetainedPage { query, messages: vec![], next: None },
-        PeerMessage::Forward(Arc::new(DirectMessage { message: message() })),
+        PeerMessage::Forward(Arc::new(DirectMessage::new(message()))),
         PeerMessage::ForwardShared {
             draw: Draw(0x1112_1314_1516_1718),
             shares: vec![share("$share/workers/plant/#"), share("$share/audit/plant/+/état")],
-            message: Arc::new(DirectMessage { message: message() }),
+            message: Arc::new(DirectMessage::new(message())),
         },
         PeerMessage::Counters {
             values: vec![("uptime".to_owned(), 7), ("bytes/received".to_owned(), u64::MAX)],

@@ -158,7 +158,7 @@ impl Client {
     ) {
         let must_follow =
             self.outgoing.deferred.as_ref().is_some_and(|deferred| deferred.has_value_of(&message.topic));
-        let message = Arc::new(DirectMessage { message });
+        let message = Arc::new(DirectMessage::new(message));
         let identifiers = identifier.into_iter().collect();
         let queued =
             Queued { qos, retain: true, identifiers, expiry_s, since: now, message, is_compact: false };

@@ -360,7 +360,7 @@ impl Client {
             out.requests.push(ClientRequest::Publish { number, targets: vec![(group, command)] });
         }
         if route.has_direct(QoS::AtMostOnce) {
-            self.hand_over(Some(&(route, Arc::new(DirectMessage { message }))), out);
+            self.hand_over(Some(&(route, Arc::new(DirectMessage::new(message)))), out);
         }
     }
 
@@ -565,7 +565,7 @@ impl Client {
                     // It waits for no partition, no lease and no earlier publish, so it skips their queues.
                     // A fenced node does not get here: see `holds_back`.
                     let direct =
-                        route.has_direct(message.qos).then(|| (route, Arc::new(DirectMessage { message })));
+                        route.has_direct(message.qos).then(|| (route, Arc::new(DirectMessage::new(message))));
                     let ack = Ack::HandedOver(self.hand_over(direct.as_ref(), out));
                     return acknowledge(&mut self.connection, number, token, &ack, reason, None);
                 }
@@ -574,7 +574,7 @@ impl Client {
                     out.requests.push(ClientRequest::Publish { number, targets });
                 }
                 let direct = route.has_direct(message.qos);
-                (outstanding, direct.then(|| (route, Arc::new(DirectMessage { message }))))
+                (outstanding, direct.then(|| (route, Arc::new(DirectMessage::new(message)))))
             }
         };
         self.publishing.pending.push_back(Pending {
@@ -628,8 +628,7 @@ impl Client {
         let DurableSession { group, session, epoch } = session;
         let targets = route.targets(&message, self.config.partitions);
         let packet_id = token.packet_id();
-        let direct =
-            route.has_direct(message.qos).then(|| Arc::new(DirectMessage { message: message.clone() }));
+        let direct = route.has_direct(message.qos).then(|| Arc::new(DirectMessage::new(message.clone())));
         let command = encode(&Command::PublishOnce { session, epoch, packet_id, targets, message });
         ClientRequest::PublishOnce { number, group, command, direct }
     }

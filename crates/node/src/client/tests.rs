@@ -342,7 +342,7 @@ fn message(name: &str, qos: QoS, payload: &str) -> Message {
 }
 
 fn delivery(qos: QoS, payload: &str) -> DirectDelivery {
-    let message = Arc::new(DirectMessage { message: message("t", qos, payload) });
+    let message = Arc::new(DirectMessage::new(message("t", qos, payload)));
     DirectDelivery { qos, retain: false, identifiers: vec![], message, is_compact: false }
 }
 

@@ -56,7 +56,7 @@ impl Node {
         }
         let IdentifiedPublish { group, once, targets, has_direct, message } = publish;
         let elsewhere = self.identified.total - self.identified.held.get(&group).unwrap_or(&0);
-        let direct = has_direct.then(|| Arc::new(DirectMessage { message: message.clone() }));
+        let direct = has_direct.then(|| Arc::new(DirectMessage::new(message.clone())));
         let command = Command::PublishIdentified { once: Once { elsewhere, ..once }, targets, message };
         self.push(group, &command, Op::PublishIdentified(conn, number, direct));
     }

@@ -132,7 +132,7 @@ impl Node {
                 self.actions.push_back(Action::Note(Note::BodyUnreadable(id, reference.index)));
                 continue;
             };
-            let message = Arc::new(DirectMessage { message });
+            let message = Arc::new(DirectMessage::new(message));
             let under_way = UnderWay { message: Arc::clone(&message), is_confirmed, is_denied: false };
             self.wills.under_way.entry(id).or_default().insert(will, under_way);
             self.actions.push_back(Action::RouteWill { group: id, will, message, author });

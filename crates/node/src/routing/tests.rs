@@ -22,7 +22,7 @@ fn topic(text: &str) -> TopicName {
 fn message(name: &str, qos: QoS, retain: bool, publisher: u64) -> Arc<DirectMessage> {
     let [properties, payload] = [Bytes::new(), Bytes::from_static(b"payload")];
     let message = Message { topic: topic(name), qos, retain, expiry_s: None, publisher, properties, payload };
-    Arc::new(DirectMessage { message })
+    Arc::new(DirectMessage::new(message))
 }
 
 /// A subscription in words: `"+qos1 nl rap id7 durable"` in any order after the filter.

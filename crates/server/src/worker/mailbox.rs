@@ -392,7 +392,7 @@ mod tests {
             properties: bytes::Bytes::new(),
             payload: bytes::Bytes::new(),
         };
-        let message = Arc::new(quorate_node::edge::DirectMessage { message });
+        let message = Arc::new(quorate_node::edge::DirectMessage::new(message));
         DirectDelivery {
             qos: quorate_codec::QoS::AtLeastOnce,
             retain: false,
@@ -509,7 +509,7 @@ mod tests {
                 payload: vec![0; MAILBOX_PRESSED_BYTES * 4].into(),
                 ..delivery.message.message.clone()
             };
-            delivery.message = Arc::new(quorate_node::edge::DirectMessage { message });
+            delivery.message = Arc::new(quorate_node::edge::DirectMessage::new(message));
             delivery
         };
         let now = Duration::from_secs(1);

@@ -66,7 +66,8 @@ fn queued_message_loses_lifetime_and_expires() {
     }
     for (payload, expiry_s) in [("short", 10), ("long", 25)] {
         let message = Message { expiry_s: Some(expiry_s), ..message("t", ONE, payload) };
-        harness.direct(DirectDelivery { message: Arc::new(DirectMessage { message }), ..delivery(ONE, "") });
+        harness
+            .direct(DirectDelivery { message: Arc::new(DirectMessage::new(message)), ..delivery(ONE, "") });
     }
     harness.publishes();
     harness.now += Duration::from_secs(10);
@@ -210,7 +211,7 @@ fn random_deliveries_of_a_transient_session_are_complete_and_in_order() {
                     offered += 1;
                     let expiry_s = (below(4) == 0).then_some(2);
                     let message = Message { expiry_s, ..message("t", ONE, &offered.to_string()) };
-                    let message = Arc::new(DirectMessage { message });
+                    let message = Arc::new(DirectMessage::new(message));
                     harness.direct(DirectDelivery { message, ..delivery(ONE, "") });
                 }
                 3 => {
@@ -341,7 +342,7 @@ fn first_subscription_gets_nothing_live_before_its_retained_messages() {
 fn retained_message_does_not_overtake_a_value_of_its_topic() {
     let mut client = expecting();
     let message = Message { retain: true, ..message("t", ZERO, "may be older") };
-    client.direct(DirectDelivery { message: Arc::new(DirectMessage { message }), ..delivery(ZERO, "") });
+    client.direct(DirectDelivery { message: Arc::new(DirectMessage::new(message)), ..delivery(ZERO, "") });
     client.event(retained("t", "may be newer"));
     client.event(retained("a", "1"));
     client.event(ClientEvent::RetainedEnded);
@@ -374,4 +375,14 @@ fn qos_0_does_not_overtake_retained_messages_in_a_durable_queue() {
         }));
     }
     assert_eq!(payloads(&client.publishes()), ["a", "b", "live"]);
+}
+
+#[test]
+fn message_that_waits_for_many_connections_is_copied_once() {
+    let published = delivery(ONE, "to all");
+    let [mut first, mut second] = [published.clone(), published.clone()];
+    first.compact();
+    second.compact();
+    assert!(Arc::ptr_eq(&first.message, &second.message));
+    assert_ne!(first.message.message.payload.as_ptr(), published.message.message.payload.as_ptr());
 }

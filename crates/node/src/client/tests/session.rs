@@ -249,7 +249,7 @@ fn resumed_session_brings_its_subscriptions_back() {
         Connect { session_expiry_s: Some(60), clean_start: false, ..connect(ProtocolVersion::V5, "me") };
     harness.open(asked, true, SessionExpiry::After(60), vec![subscription]);
     let mut deliveries = Vec::new();
-    let message = Arc::new(DirectMessage { message: message("a/b", ONE, "x") });
+    let message = Arc::new(DirectMessage::new(message("a/b", ONE, "x")));
     harness.routing.forwarded_deliveries(NodeId(9), &message, &mut deliveries);
     let [(conn, delivery)] = &deliveries[..] else { panic!("{deliveries:?}") };
     assert_eq!((*conn, delivery.qos, &delivery.identifiers[..]), (OWNER.conn, ZERO, &[4][..]));
@@ -262,7 +262,7 @@ fn resumed_session_that_now_ends_at_close_stays_with_its_partition() {
     let asked = Connect { clean_start: false, ..connect(ProtocolVersion::V5, "me") };
     harness.open(asked, true, SessionExpiry::AtClose, vec![subscription]);
     let mut deliveries = Vec::new();
-    let message = Arc::new(DirectMessage { message: message("a", ONE, "x") });
+    let message = Arc::new(DirectMessage::new(message("a", ONE, "x")));
     harness.routing.forwarded_deliveries(NodeId(9), &message, &mut deliveries);
     assert!(deliveries.is_empty());
 }
