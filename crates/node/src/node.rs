@@ -28,7 +28,9 @@ mod losses;
 mod once;
 mod operate;
 mod parts;
+mod peers;
 mod placement;
+mod replicas;
 mod retained;
 mod retained_bounds;
 mod route_sweep;
@@ -39,6 +41,7 @@ pub mod stored_rights;
 mod streams;
 mod subscribes;
 mod times;
+mod turn;
 mod wills;
 
 use core::time::Duration;
@@ -49,24 +52,20 @@ use bytes::Bytes;
 use quorate_codec::TopicFilter;
 use quorate_state::command::{AdvertisedListener, Command, Duty, RouteTarget};
 use quorate_state::{
-    CONTROL, ClusterConfig, ConnId, Control, Effect, GroupId, Incarnation, LogIndex, MessageRef, NodeId,
-    Owner, Partition, PartitionConfig, SessionLimits,
+    CONTROL, ClusterConfig, ConnId, Control, GroupId, Incarnation, LogIndex, MessageRef, NodeId,
+    PartitionConfig, SessionLimits,
 };
-use raft::eraftpb::{HardState, MessageType};
 
-use crate::action::{Action, Note};
+use crate::action::Action;
 use crate::consensus::group::{Group, Heartbeat, Turn};
 use crate::consensus::groups::Groups;
-use crate::consensus::log::{GroupLog, GroupLogStart, LogSource, Position};
-use crate::consensus::time::{ClockOrigin, GroupTime};
-use crate::consensus::wire;
+use crate::consensus::log::{LogSource, Position};
 use crate::event::Event;
 use crate::lease_requests::RequestNumber;
 use crate::limits;
-use crate::machine::Machine;
-use crate::peer::{PeerMessage, RetainedWish};
+use crate::peer::PeerMessage;
 use crate::site::SiteConfig;
-use crate::stream::{NodeStream, OutboxStream, Report};
+use crate::stream::{NodeStream, OutboxStream};
 
 pub use explain::{ReplicaView, SessionView};
 pub use listing::{
@@ -74,6 +73,7 @@ pub use listing::{
     SubscriptionKey, SubscriptionRow,
 };
 pub use operate::{HeldConnection, Operation, OperationNumber};
+pub use replicas::{RestoredGroup, StartError};
 pub use site::{ArbiterState, OtherSite, Piece, RestEntries, SiteStatus, Wish};
 pub use status::{Clause, GroupStatus, MembershipStatus, NodeDuty, NodeStatus};
 
@@ -85,7 +85,7 @@ use fresh_lease::RoutedWill;
 use lease::{Lease, LeaseTable};
 use losses::Losses;
 use placement::Changes;
-use retained::{RetainedReads, Wanted};
+use retained::RetainedReads;
 use retained_bounds::RetainedBounds;
 use times::WallClock;
 use wills::Wills;
@@ -134,78 +134,6 @@ impl Default for MemoryShares {
             uncommitted_bytes_max: limits::UNCOMMITTED_BYTES_MAX,
         }
     }
-}
-
-/// A group as recovered from disk, or as a new one begins.
-#[derive(Debug)]
-pub struct RestoredGroup {
-    /// Group.
-    pub group: GroupId,
-    /// Term, vote and commit index.
-    pub hard_state: (u64, u64, u64),
-    /// Membership at the checkpoint, as `Action::Checkpoint` gave it.
-    pub conf_state: Bytes,
-    /// Checkpoint.
-    pub checkpoint: Position,
-    /// The log begins after this position.
-    pub start: Position,
-    /// Last index in the log.
-    pub last: LogIndex,
-    /// What the others knew to be committed when this node started: it elects nobody who lacks it. The first position when nobody
-    /// could say.
-    pub committed_elsewhere: Position,
-    /// What this node last wrote of its wall clock, if the state is its own.
-    pub clock_origin: Option<ClockOrigin>,
-    /// Records of the checkpoint.
-    pub records: Vec<(Bytes, Bytes)>,
-}
-
-impl RestoredGroup {
-    /// A replica that has yet to get its first snapshot: it belongs to no membership and never votes for itself.
-    pub fn empty(group: GroupId) -> Self {
-        let mut conf_state = bytes::BytesMut::new();
-        wire::encode_conf_state(&raft::eraftpb::ConfState::default(), &mut conf_state);
-        RestoredGroup {
-            group,
-            hard_state: (0, 0, 0),
-            conf_state: conf_state.freeze(),
-            checkpoint: Position::default(),
-            start: Position::default(),
-            last: LogIndex(0),
-            committed_elsewhere: Position::default(),
-            clock_origin: None,
-            records: Vec::new(),
-        }
-    }
-}
-
-/// A node cannot start from what was recovered.
-#[derive(Debug, thiserror::Error)]
-pub enum StartError {
-    /// The membership of a checkpoint does not decode.
-    #[error("membership of group {group} in its checkpoint: {source}")]
-    Membership {
-        /// Group.
-        group: GroupId,
-        /// Cause.
-        source: crate::bytes_io::Malformed,
-    },
-    /// The records of a checkpoint do not decode.
-    #[error("checkpoint of group {group}: {source}")]
-    Checkpoint {
-        /// Group.
-        group: GroupId,
-        /// Cause.
-        source: quorate_state::RestoreError,
-    },
-    /// The consensus engine refuses the group's start.
-    #[error("group {group}: {source}")]
-    Raft {
-        /// Group.
-        group: GroupId,
-        /// Cause.
-        source: raft::Error,
-    },
 }
 
 /// One node.
@@ -377,109 +305,6 @@ impl Node {
         Ok(node)
     }
 
-    /// The first state of every group that `me` has a replica of, in a cluster that starts now with these nodes. The
-    /// shell makes it durable as a checkpoint before [`Node::new`].
-    pub fn bootstrap_groups(
-        cluster: &ClusterConfig,
-        partition: &PartitionConfig,
-        nodes: &[quorate_state::command::NodeRecord],
-        me: NodeId,
-    ) -> Vec<RestoredGroup> {
-        Node::first_groups(&Control::bootstrap(cluster.clone(), nodes), partition, me)
-    }
-
-    /// As [`Node::bootstrap_groups`], from the first state of control.
-    pub fn first_groups(control: &Control, partition: &PartitionConfig, me: NodeId) -> Vec<RestoredGroup> {
-        let cluster = control.config();
-        let mut groups = Vec::new();
-        for number in 0..=cluster.partitions {
-            let group = GroupId(number);
-            let voters = control.placement(group);
-            if !voters.contains(&me) {
-                continue;
-            }
-            let records: Vec<(Bytes, Bytes)> = if group == CONTROL {
-                control.records().map(|(key, value)| (key.into(), value.into())).collect()
-            } else {
-                let config = PartitionConfig { group, partitions: cluster.partitions, ..partition.clone() };
-                Partition::new(config).records().map(|(key, value)| (key.into(), value.into())).collect()
-            };
-            let conf_state = Node::first_membership(voters);
-            let first = Position { index: 1, term: 1 };
-            groups.push(RestoredGroup {
-                group,
-                hard_state: (1, 0, 1),
-                conf_state,
-                checkpoint: first,
-                start: first,
-                last: LogIndex(1),
-                committed_elsewhere: Position::default(),
-                clock_origin: None,
-                records,
-            });
-        }
-        groups
-    }
-
-    /// The membership of a group with these voters and nobody else, encoded: what the first checkpoint of a group names.
-    #[must_use]
-    pub fn first_membership(voters: &[NodeId]) -> Bytes {
-        let members = raft::eraftpb::ConfState {
-            voters: voters.iter().map(|node| node.0).collect(),
-            ..Default::default()
-        };
-        let mut encoded = bytes::BytesMut::new();
-        wire::encode_conf_state(&members, &mut encoded);
-        encoded.freeze()
-    }
-
-    /// Makes a replica, empty until its first snapshot, of every group that is placed here and not here yet.
-    fn adopt_groups(&mut self) {
-        let Some(control) = self.control() else { return };
-        let placed: Vec<GroupId> = (0..=control.config().partitions)
-            .map(GroupId)
-            .filter(|group| control.placement(*group).contains(&self.id) && !self.groups.contains_key(group))
-            .filter(|group| !self.changes.removing.contains(group))
-            .collect();
-        for group in placed {
-            if let Ok(group) = self.restore_group(RestoredGroup::empty(group)) {
-                self.groups.insert(group);
-            }
-        }
-    }
-
-    fn restore_group(&self, restored: RestoredGroup) -> Result<Group, StartError> {
-        let group = restored.group;
-        let members = wire::decode_conf_state(restored.conf_state)
-            .map_err(|source| StartError::Membership { group, source })?;
-        let applied = LogIndex(restored.checkpoint.index);
-        let machine =
-            Machine::restore(group, &self.config.cluster, &self.config.partition, applied, restored.records)
-                .map_err(|source| StartError::Checkpoint { group, source })?;
-        let (term, vote, commit) = restored.hard_state;
-        let hard_state = HardState {
-            term: term.max(restored.checkpoint.term),
-            vote,
-            commit: commit.max(restored.checkpoint.index).min(restored.last.0.max(restored.start.index)),
-            ..HardState::default()
-        };
-        let start = GroupLogStart {
-            hard_state,
-            start: restored.start,
-            last: restored.last.0,
-            checkpoint: restored.checkpoint,
-            conf_state: members.clone(),
-        };
-        let memory = &self.config.memory;
-        let log = GroupLog::new(group, Arc::clone(&self.source), start, memory.entries_bytes_max);
-        let (seed, uncommitted) = (self.config.seed, memory.uncommitted_bytes_max);
-        let time = GroupTime::new(machine.now(), restored.clock_origin, self.now);
-        let mut started = Group::new(group, self.id, log, (machine, time), members, seed, uncommitted)
-            .map_err(|source| StartError::Raft { group, source })?;
-        started.elect_none_without(restored.committed_elsewhere);
-        Ok(started)
-    }
-
     /// Takes one event in. Cheap: the work is done by [`Node::turn`].
     pub fn step(&mut self, event: Event, now: Duration) {
         self.now = now;
@@ -545,82 +370,6 @@ impl Node {
             Event::Leave => self.leave(),
             Event::Operate { number, operation } => self.operate(number, operation),
         }
-    }
-
-    /// Does what the events of this batch made possible. What is left when that takes long is for the next turn: see
-    /// [`Node::has_work`].
-    pub fn turn(&mut self, now: Duration) {
-        self.now = now;
-        if self.connections.unrouted_is_due {
-            self.route_resumed();
-        }
-        self.turn.copies_left = self.copies_per_step();
-        // Each pass may hand this node messages to itself.
-        for _ in 0..limits::PASSES_PER_TURN_MAX {
-            self.move_line();
-            self.send_streams(now);
-            self.request_awaited_lease(now);
-            self.deliver_to_self(now);
-            self.propose(now);
-            self.turn_site(now);
-            self.start_rounds();
-            self.move_barrier();
-            let is_last = self.turn.copies_left == 0;
-            self.collect(now);
-            self.tell_time_news();
-            self.finish_pass(now);
-            if !self.has_work_for_a_pass() {
-                // The other site is fed from entries that are applied.
-                if self.config.site.is_none() {
-                    self.groups.awake_mut().for_each(Group::trim_log);
-                }
-                self.groups.settle();
-                break;
-            }
-            if is_last {
-                break;
-            }
-        }
-        self.connections.unrouted_is_due = !self.connections.unrouted.is_empty();
-        self.tell_granted();
-        self.emit();
-    }
-
-    /// Takes what Raft has ready, from control first, and from the partitions in rotation.
-    fn collect(&mut self, now: Duration) {
-        let (wall, last) = (self.wall_time_for_pass(), self.copied_last);
-        for first in [true, false] {
-            let is_next = |group: &&mut Group| first == (group.id() == CONTROL || group.id() > last);
-            for group in self.groups.awake_mut().filter(is_next) {
-                let had_copies = self.turn.copies_left > 0;
-                group.collect(now, wall, &mut self.turn);
-                if had_copies && self.turn.copies_left == 0 {
-                    self.copied_last = group.id();
-                }
-            }
-        }
-    }
-
-    /// Whether another turn would do something although nothing has happened since the last: the shell is to call it as soon as it has
-    /// carried out the actions, and taken in what has come meanwhile.
-    pub fn has_work(&self) -> bool {
-        self.connections.unrouted_is_due || self.has_work_for_a_pass()
-    }
-
-    fn has_work_for_a_pass(&self) -> bool {
-        !self.to_self.is_empty()
-            || self.groups.awake().any(Group::has_work)
-            || self.line_can_move()
-            || self.streams_waiting(self.now)
-            || self.proposals_waiting(self.now)
-            || self.rounds_waiting()
-            || self.lease_awaited(self.now)
-            || self.wall_clock_is_new()
-            || self.connections.subscribes.has_work()
-            || self.retained_bounds.has_ready()
-            || self.retained.has_work()
-            || self.pace.has_work()
-            || self.site_has_work()
     }
 
     /// The next thing for the shell to do.
@@ -691,101 +440,6 @@ impl Node {
         self.actions.push_back(Action::Client(conn, event));
     }
 
-    fn deliver_to_self(&mut self, now: Duration) {
-        while let Some(message) = self.to_self.pop_front() {
-            self.receive(self.id, message, now);
-        }
-    }
-
-    fn receive(&mut self, from: NodeId, message: PeerMessage, now: Duration) {
-        match message {
-            PeerMessage::Raft(group, mut message) => {
-                if group == CONTROL {
-                    self.heed_leader(from, &mut message);
-                }
-                if group == CONTROL && message.get_msg_type() == MessageType::MsgRequestPreVote {
-                    self.tell_nodes(from);
-                }
-                let Some(group) = self.groups.get_mut(&group) else { return };
-                if from != self.id {
-                    group.note_shown(from, &message);
-                }
-                match group.lacks_acknowledged(&message) {
-                    Some((entry, last)) => self.actions.push_back(Action::Lost(format!(
-                        "node {} counts on entry {entry} of group {} here, and the log ends at {last}: entries that were \
-                         acknowledged are gone",
-                        from.0,
-                        group.id()
-                    ))),
-                    // Raft sends again what got lost.
-                    None if self.disk.is_log_full() && has_entries(&message) => (),
-                    None => group.receive(*message, self.now),
-                }
-            }
-            PeerMessage::StreamAppend { group, stream, first, confirmed, commands } => {
-                let piece = crate::stream::Piece { first, confirmed, commands };
-                self.stream_append(from, group, stream, piece);
-            }
-            PeerMessage::StreamApplied { group, stream, after, applied, replies } => {
-                let report = Report { after, applied, replies };
-                self.stream_applied(from, group, stream, report, now);
-            }
-            PeerMessage::StreamReject { group, stream, expected, leader } => {
-                self.stream_rejected(from, group, stream, expected, leader, now);
-            }
-            PeerMessage::Deliver { group, incarnation, items } => {
-                self.deliver_here(from, group, incarnation, items)
-            }
-            PeerMessage::Resync { group, session, from: seq } => {
-                self.resync_session(from, group, session, seq)
-            }
-            PeerMessage::CloseConn { incarnation, conn, reason } => {
-                self.close_for_peer(from, incarnation, conn, reason);
-            }
-            PeerMessage::ConnClosed { incarnation, conn } => {
-                self.previous_ended(Owner { node: from, incarnation, conn })
-            }
-            PeerMessage::LeaseRequest { incarnation, number, applied, confirms } => {
-                self.lease_asked(lease::Request { node: from, incarnation, number }, applied, confirms);
-            }
-            PeerMessage::LeaseGrant { incarnation, number } => self.lease_granted(incarnation, number),
-            PeerMessage::ControlApplied(applied) => {
-                if let Some(table) = &mut self.lease_table {
-                    table.applied_to(from, applied);
-                }
-            }
-            PeerMessage::Barrier(index) => self.barrier_moved(index),
-            PeerMessage::RetainedQuery { group, query, filter, after, until } => {
-                let wish = RetainedWish { filter, until };
-                self.retained_asked(from, group, query, Wanted::Page(wish, after));
-            }
-            PeerMessage::RetainedRead { group, query, filters, after, room } => {
-                self.retained_asked(from, group, query, Wanted::Batch { filters, after, room });
-            }
-            PeerMessage::RetainedFound { query, found } => self.retained_found(query, found, now),
-            PeerMessage::RetainedBoundQuery { group, query, filters, confirms } => {
-                self.bound_asked((from, query), group, filters, confirms);
-            }
-            PeerMessage::RetainedBound { query, index } => self.retained_bound(query, index),
-            PeerMessage::RetainedPage { query, messages, next } => {
-                self.retained_page(query, messages, next, now);
-            }
-            // Direct messages never pass through the node: the shell hands them to `Routing`.
-            PeerMessage::DiskUnfit => self.disk.heard_unfit(from, now),
-            PeerMessage::Nodes { index, nodes } => self.nodes_told(index, nodes),
-            PeerMessage::Site(word) => self.site_word(from, word),
-            PeerMessage::Times(times) => self.times_told(from, times),
-            PeerMessage::Forward(_)
-            | PeerMessage::ForwardShared { .. }
-            | PeerMessage::Mark { .. }
-            | PeerMessage::MarkAnswer { .. } => {}
-            // Nor do the counters of a node, and what the shells ask each other.
-            PeerMessage::Counters { .. }
-            | PeerMessage::Inquiry { .. }
-            | PeerMessage::InquiryAnswer { .. } => {}
-        }
-    }
-
     fn tick(&mut self, now: Duration) {
         self.ticks += 1;
         let misses_leader = |group: &Group| !group.is_leading() && group.misses_heartbeat();
@@ -833,196 +487,6 @@ impl Node {
         }
     }
 
-    fn peer_up(&mut self, peer: NodeId) {
-        self.peers_up.insert(peer);
-        self.losses.link_is_up(peer);
-        self.tell_times(peer);
-        self.link_reset(peer);
-        self.resync_node(peer);
-        self.ask_previous_again(peer);
-    }
-
-    fn peer_down(&mut self, peer: NodeId, now: Duration) {
-        self.note_heirs();
-        self.peers_up.remove(&peer);
-        self.link_reset(peer);
-        let ranks = self.groups.values().map(|group| self.election_rank(group, peer)).collect::<Vec<_>>();
-        for (group, rank) in self.groups.values_mut().zip(ranks) {
-            group.peer_unreachable(peer);
-            group.leader_lost(peer, limits::TICK * rank, now);
-        }
-    }
-
-    /// What was underway to or from the peer is lost: streams go back, the peer is told again.
-    fn link_reset(&mut self, peer: NodeId) {
-        let led: Vec<GroupId> =
-            self.streams.keys().copied().filter(|group| self.leader_of(*group) == Some(peer)).collect();
-        for group in led {
-            if let Some(stream) = self.streams.get_mut(&group) {
-                stream.rewind();
-            }
-        }
-        for outbox in self.outboxes.values_mut() {
-            outbox.rewind();
-        }
-        for group in self.groups.values_mut() {
-            if let Some(leading) = group.leading() {
-                leading.intake.forget_told(peer);
-            }
-        }
-    }
-
-    fn finish_pass(&mut self, now: Duration) {
-        if let Some(reason) = self.turn.stop.take() {
-            self.stop(&reason);
-        }
-        self.note_leadership(now);
-        self.actions.extend(self.turn.notes.drain(..).map(Action::Note));
-        let effects = std::mem::take(&mut self.turn.effects);
-        for (group, effect) in effects {
-            self.effect(group, effect);
-        }
-        self.resume_deliveries();
-        self.flush_deliveries();
-        if std::mem::take(&mut self.wills_due) {
-            self.route_wills(now);
-        }
-        self.follow_hand_overs(now);
-        for (group, round) in std::mem::take(&mut self.turn.reads) {
-            self.round_done(group, round, now);
-        }
-        let applied: BTreeSet<GroupId> = std::mem::take(&mut self.turn.applied).into_iter().collect();
-        for group in &applied {
-            self.tell_applied(*group);
-            self.site_applied(*group);
-        }
-        if applied.contains(&CONTROL) {
-            self.control_applied();
-        }
-        self.answer_retained();
-        self.move_subscribes(now);
-        self.answer_definitions();
-        self.answer_flows();
-        self.resume_retained(now);
-    }
-
-    fn effect(&mut self, group: GroupId, effect: Effect) {
-        let leading = self.groups.get(&group).is_some_and(Group::is_leading);
-        match effect {
-            // Told by `tell_applied`, from the state, so that none is forgotten.
-            Effect::Reply { .. } => {}
-            Effect::Deliver(deliver) if leading => self.deliver(group, deliver),
-            Effect::Close { owner, reason, .. } if leading => self.close_displaced(owner, reason),
-            Effect::WillsDue if leading => self.wills_due = true,
-            Effect::WillsSettled { client } => self.wills_settled(group, client),
-            Effect::Outbox { to } if leading && self.writes(group) => {
-                self.outboxes.entry((group, to)).or_default();
-            }
-            Effect::HoldEnded if leading => {
-                // What was confirmed meanwhile was not forgotten.
-                self.outboxes
-                    .iter_mut()
-                    .filter(|((from, _), _)| *from == group)
-                    .for_each(|(_, outbox)| outbox.keep_news());
-            }
-            Effect::Dropped { reason, count } if leading => {
-                self.actions.push_back(Action::Dropped(reason, count));
-            }
-            Effect::FlowDropped { session, position } if leading => {
-                self.flow_dropped(group, session, position)
-            }
-            Effect::Deliver(_)
-            | Effect::FlowDropped { .. }
-            | Effect::Close { .. }
-            | Effect::WillsDue
-            | Effect::Outbox { .. }
-            | Effect::HoldEnded
-            | Effect::Dropped { .. } => {}
-            // Carried out when it was applied.
-            Effect::Cut { .. } => {}
-            Effect::RouteChanged { filter, target, added } => {
-                self.actions.push_back(Action::Route { filter, target, added });
-            }
-            Effect::Defined(update) => self.actions.push_back(Action::Definitions(update)),
-            Effect::Turned => self.turned(group),
-            Effect::Replaced => {
-                self.publish_routes();
-                self.publish_definitions();
-                self.heed_control();
-            }
-            Effect::MembershipChanged => {
-                self.publish_peers();
-                self.adopt_groups();
-                self.heed_control();
-            }
-            Effect::NodeDown { node, incarnation } => self.node_down(node, incarnation),
-        }
-    }
-
-    /// Leaderships that began or ended in this pass.
-    fn note_leadership(&mut self, now: Duration) {
-        if self.groups.awake().all(|group| group.is_leading() == self.leads.contains(&group.id()))
-            && self.leads.iter().all(|id| self.groups.contains_key(id))
-        {
-            return;
-        }
-        let leads = self.groups.values().filter(|group| group.is_leading()).map(Group::id).collect();
-        let before = std::mem::replace(&mut self.leads, leads);
-        for group in before.difference(&self.leads.clone()) {
-            self.outboxes.retain(|(from, _), _| from != group);
-            self.retained.leadership_ended(*group);
-            self.forget_site_work(*group);
-            if *group == CONTROL {
-                self.lease_table = None;
-            }
-            let term = self.groups.get(group).map_or(0, Group::term);
-            self.actions.push_back(Action::Note(Note::NotLeading(*group, term)));
-        }
-        for group in self.leads.clone().difference(&before) {
-            self.leadership_began(*group, now);
-        }
-    }
-
-    fn leadership_began(&mut self, id: GroupId, now: Duration) {
-        let Some(group) = self.groups.get(&id) else { return };
-        let (term, handed_over) = (group.term(), group.was_handed_over());
-        self.resume_outboxes(id);
-        if id == CONTROL {
-            self.lease_table = Some(LeaseTable::new(now));
-            self.losses.leadership_began();
-            self.review_routes();
-            self.declare_lost(now);
-            self.ask_site_lease_now(now);
-        }
-        self.announce_leadership(id);
-        // What was sent to an earlier leadership of this node is lost with it.
-        if let Some(stream) = self.streams.get_mut(&id) {
-            stream.rewind();
-        }
-        self.outboxes.iter_mut().filter(|((_, to), _)| *to == id).for_each(|(_, outbox)| outbox.rewind());
-        self.resync_group(id);
-        self.actions.push_back(Action::Note(Note::Leading { group: id, term, handed_over }));
-    }
-
-    fn installed(&mut self, id: GroupId, index: LogIndex, records: Vec<(Bytes, Bytes)>) {
-        let restored = Machine::restore(id, &self.config.cluster, &self.config.partition, index, records);
-        let machine = match restored {
-            Ok(machine) => machine,
-            Err(error) => return self.stop(&format!("the snapshot of group {id} cannot be read: {error}")),
-        };
-        let Some(group) = self.groups.get_mut(&id) else { return };
-        group.installed(machine, &mut self.turn);
-        self.turn.applied.push(id);
-        if id == CONTROL {
-            self.publish_routes();
-            self.publish_definitions();
-            self.publish_peers();
-            self.adopt_groups();
-            self.heed_control();
-            self.previous_owners_rechecked();
-        }
-    }
-
     fn stop(&mut self, reason: &str) {
         let advice = "if another node runs a newer version, install it here too";
         self.actions.push_back(Action::Stop(format!("{reason}; {advice}")));
@@ -1035,43 +499,6 @@ impl Node {
         let end = start.checked_add(usize::try_from(message.bytes).ok()?)?;
         (end <= data.len()).then(|| data.slice(start..end))
     }
-
-    /// Hands over what this turn made: messages that may leave now, then what is to be written, then what must come
-    /// after the writing.
-    fn emit(&mut self) {
-        let ticket = self.turn.ticket;
-        let turn = std::mem::take(&mut self.turn);
-        self.turn.ticket = ticket + 1;
-        for (group, message) in turn.messages {
-            let to = NodeId(message.to);
-            if message.get_msg_type() == MessageType::MsgSnapshot {
-                self.actions.push_back(Action::SendSnapshot { to, group, message: Box::new(message) });
-            } else if wire::travels(message.get_msg_type()) {
-                self.send(to, PeerMessage::Raft(group, Box::new(message)));
-            }
-        }
-        if !turn.records.is_empty() || turn.sync {
-            if turn.sync {
-                self.disk.begun(ticket, self.now);
-            }
-            self.actions.push_back(Action::Persist { ticket, records: turn.records, sync: turn.sync });
-        }
-        self.actions.extend(turn.checkpoints);
-        for (group, position) in turn.installs {
-            let index = LogIndex(position.index);
-            self.actions.push_back(Action::InstallSnapshot { group, index, term: position.term });
-        }
-        // A pass that ended the loop early may have left some of these: they stay for the next turn.
-        self.turn.effects = turn.effects;
-        self.turn.applied = turn.applied;
-        self.turn.reads = turn.reads;
-        self.turn.notes = turn.notes;
-    }
-}
-
-/// Whether taking this message in adds to the log.
-fn has_entries(message: &raft::eraftpb::Message) -> bool {
-    message.get_msg_type() == MessageType::MsgAppend && !message.entries.is_empty()
 }
 
 #[cfg(test)]

@@ -12,9 +12,10 @@ use quorate_state::command::{AdvertisedListener, NodeRecord, RouteTarget, Sessio
 use quorate_state::definitions::Revision;
 use quorate_state::hash::{partition_of_client, partition_of_topic};
 use quorate_state::{Identity, Message, PublishTarget, Voucher};
+use raft::eraftpb::MessageType;
 
 use super::*;
-use crate::action::LogRecord;
+use crate::action::{LogRecord, Note};
 use crate::consensus::log::StoredEntry;
 use crate::edge::{ClientEvent, ClientRequest, ConnectRequest, PublishOutcome};
 use crate::lease_requests::LeaseRequests;

@@ -25,7 +25,8 @@ fn burst_of_heartbeat_answers_repeats_a_probe_once_per_tick() {
             world.event(leader, Event::Peer(away, PeerMessage::Raft(CONTROL, Box::new(answer.clone()))));
         }
         let probes = world.network.iter().filter(|(_, to, message)| {
-            *to == away && matches!(message, PeerMessage::Raft(CONTROL, message) if has_entries(message))
+            *to == away
+                && matches!(message, PeerMessage::Raft(CONTROL, message) if peers::has_entries(message))
         });
         assert_eq!(probes.count(), 1);
     }
