@@ -68,8 +68,9 @@ fn check_calm(
             if got.contains(&(client, *id)) || !subscriptions.certainly(client, fits, span) {
                 continue;
             }
-            // A client with a small window may leave before the message has reached the front of its queue.
-            let until = span.until.max(backlog_ends(history, sent, client, acked) + NEXT_WITHIN);
+            // A client may leave before a slow commit (D2), or before the message has reached the front of its queue.
+            let due = acked.max(backlog_ends(history, sent, client, acked));
+            let until = span.until.max(due + NEXT_WITHIN);
             if subscriptions.certainly(client, fits, Span { until, ..span }) {
                 let what = format!("client {client} was subscribed but never got {id:?}");
                 return Err(Broken::new(publish.first, what));
@@ -124,6 +125,22 @@ mod tests {
         };
         assert_eq!(judged(1520), Ok(()));
         assert!(judged(1700).is_err(), "its queue had room for the next message");
+    }
+
+    #[test]
+    fn client_that_leaves_before_a_slow_commit_misses_nothing() {
+        let judged = |leaves_at_ms| {
+            let mut history = record(vec![connecting(1), subscribing(), subscribed(), sent(1)]);
+            (history.calm, history.clients[0].durable) = (true, false);
+            let mut events = [(1500, acked(1)), (leaves_at_ms, lost(1))];
+            events.sort_by_key(|(at_ms, _)| *at_ms);
+            for (at_ms, event) in events {
+                history.push(Duration::from_millis(at_ms), event);
+            }
+            check(&history)
+        };
+        assert_eq!(judged(1400), Ok(()));
+        assert!(judged(1700).is_err(), "it was still there after the acknowledgement");
     }
 
     #[test]
