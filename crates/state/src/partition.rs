@@ -203,10 +203,10 @@ impl Partition {
         timers.flatten().min()
     }
 
-    /// All that is inflight on connections of a node's incarnation and of later ones, by session and then in delivery order.
-    pub fn inflight_of(&self, node: NodeId, since: Incarnation) -> impl Iterator<Item = Deliver> {
+    /// The first delivery that is inflight on each connection of a node's incarnation and of later ones.
+    pub fn oldest_inflight_of(&self, node: NodeId, since: Incarnation) -> impl Iterator<Item = Deliver> {
         let sessions = self.sessions.owned_since(node, since);
-        sessions.flat_map(|session| self.inflight_of_session(session, DeliverySeq(1)))
+        sessions.filter_map(|session| self.inflight_of_session(session, DeliverySeq(1)).next())
     }
 
     /// What is inflight on the session's present connection, from a delivery on. Empty while nobody holds it.

@@ -1,6 +1,6 @@
 //! Messages of durable sessions on their way from the partition's leader to the connection that holds the session.
 //!
-//! Owns: batches per node, the pace at which bodies are read from the disk, and on the receiving side the check that nothing is
+//! Owns: batches per node, the pace of resending and of reading bodies from the disk, and on the receiving side the check that nothing is
 //! missing and nothing comes twice.
 //! Does not: assign packet identifiers; the partition did.
 //! Invariants: a connection sees its deliveries, and no one else's, without gap and each once, whatever leaders and
@@ -90,7 +90,7 @@ impl Node {
         deliver.received || is_in_memory || self.pace.take_read(group, index)
     }
 
-    /// Goes on with postponed sessions, in turn, as far as the reads of one pass reach.
+    /// Goes on with postponed sessions, in turn, as far as the reads of one pass and the step of one turn reach.
     pub(super) fn resume_deliveries(&mut self) {
         self.pace.reads = 0;
         while let Some(((group, session), from)) = self.pace.next() {
@@ -99,6 +99,7 @@ impl Node {
                 let some: Vec<Deliver> = self.read_led(group, |partition| {
                     partition.inflight_of_session(session, seq).take(RESUMED_AT_ONCE).collect()
                 });
+                self.pace.step_left = self.pace.step_left.saturating_sub(some.len() as u64);
                 from = some.last().map(|last| DeliverySeq(last.seq.0 + 1));
                 some.into_iter().for_each(|deliver| self.deliver(group, deliver));
             }
@@ -189,11 +190,11 @@ impl Node {
         // Control may be behind here: the node may have begun anew, or joined, since.
         let known = self.control().and_then(|control| control.node(node));
         let since = known.map_or(Incarnation(0), |(record, _)| record.incarnation);
-        let again = self.read_led(group, |partition| partition.inflight_of(node, since).collect::<Vec<_>>());
-        for deliver in again {
-            self.deliver(group, deliver);
+        for first in
+            self.read_led(group, |partition| partition.oldest_inflight_of(node, since).collect::<Vec<_>>())
+        {
+            self.pace.postpone((group, first.session), first.seq);
         }
-        self.flush_deliveries();
         // They lost their sessions while nobody could tell them, and would stay connected and get nothing.
         for displaced in self.read_led(group, |partition| partition.displaced_at(node).collect::<Vec<_>>()) {
             self.close_displaced(displaced, ReasonCode::SESSION_TAKEN_OVER);
@@ -222,12 +223,14 @@ pub(super) struct DeliveryBatch {
 
 type SessionKey = (GroupId, SessionId);
 
-/// Spreads reads of the disk over passes. A resumed session may have 16,384 messages in flight, each in an entry of its own; a worker
-/// that read them in one turn would miss the renewal of its lease.
+/// Spreads deliveries over turns, so that a worker does not miss the renewal of its lease. A resumed session may have 16,384 messages in
+/// flight, each in an entry of its own on the disk, and a new leader resends the windows of all its sessions.
 #[derive(Debug, Default)]
 pub(super) struct DeliveryPace {
     /// Entries read in this pass.
     reads: usize,
+    /// Postponed deliveries that this turn may still send. The session that uses them up is finished.
+    step_left: u64,
     /// Further messages of this entry come from the reader's cache.
     last_read: Option<(GroupId, LogIndex)>,
     /// The first delivery of each session that was not sent. The partition has it and all after it.
@@ -237,6 +240,10 @@ pub(super) struct DeliveryPace {
 }
 
 impl DeliveryPace {
+    pub(super) fn begin_turn(&mut self, step: u64) {
+        self.step_left = step;
+    }
+
     pub(super) fn has_work(&self) -> bool {
         !self.line.is_empty()
     }
@@ -268,9 +275,9 @@ impl DeliveryPace {
         true
     }
 
-    /// Takes the next session out of the line, if there are reads left for it.
+    /// Takes the next session out of the line, if this pass has room for it.
     fn next(&mut self) -> Option<(SessionKey, DeliverySeq)> {
-        if self.reads >= DELIVERY_READS_PER_PASS_MAX {
+        if self.reads >= DELIVERY_READS_PER_PASS_MAX || self.step_left == 0 {
             return None;
         }
         let session = self.line.pop_front()?;

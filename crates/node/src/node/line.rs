@@ -188,9 +188,12 @@ impl Node {
 /// `None` for the kinds that do not wait, and take their connection's earlier requests along.
 fn bytes_in_line(request: &ClientRequest) -> Option<usize> {
     let content = match request {
-        // Its commands share their bytes.
+        // Its commands share their bytes, except for the one that stores a retained message.
         ClientRequest::Publish { targets, .. } => {
-            size_of_val(&**targets) + targets.first().map_or(0, |(_, command)| command.len())
+            let mut commands = targets.iter().map(|(_, command)| (command.as_ptr(), command.len()));
+            let first = commands.next();
+            let other = commands.find(|command| Some(*command) != first);
+            size_of_val(&**targets) + first.into_iter().chain(other).map(|(_, bytes)| bytes).sum::<usize>()
         }
         ClientRequest::Acknowledged { packet_ids } | ClientRequest::Received { packet_ids } => {
             size_of_val(&**packet_ids)

@@ -135,7 +135,8 @@ impl Node {
             groups: self.groups.values().map(|group| self.group_status(group, with_hash)).collect(),
             peers_up: self.peers_up.iter().copied().collect(),
             connections: self.connections.all.len(),
-            stream_bytes: self.streams.values().map(|stream| stream.bytes()).sum(),
+            stream_bytes: self.line.bytes()
+                + self.streams.values().map(|stream| stream.bytes()).sum::<usize>(),
             barrier: self.barrier,
             duties: self.control().map(duties).unwrap_or_default(),
             time: self.groups.get(&CONTROL).map(|group| group.machine().now()).unwrap_or_default(),

@@ -26,6 +26,7 @@ impl Node {
             self.route_resumed();
         }
         self.turn.copies_left = self.copies_per_step();
+        self.pace.begin_turn(self.copies_per_step());
         // Each pass may hand this node messages to itself.
         for _ in 0..limits::PASSES_PER_TURN_MAX {
             self.move_line();

@@ -787,7 +787,7 @@ fn control_commands_are_refused_by_a_partition() {
 }
 
 #[test]
-fn inflight_of_a_node_is_what_its_connections_wait_for() {
+fn resending_to_a_node_begins_with_the_oldest_delivery_of_each_connection() {
     let mut group = new();
     for (conn, client) in (1..).zip(["b", "a"]) {
         let held = group.connect(client, conn);
@@ -796,12 +796,12 @@ fn inflight_of_a_node_is_what_its_connections_wait_for() {
     group.run(&[publish("t", "x"), publish("t", "y")]);
     let all: Vec<(u64, u64)> = group
         .machine
-        .inflight_of(NODE, Incarnation(1))
+        .oldest_inflight_of(NODE, Incarnation(1))
         .map(|deliver| (deliver.session.0, deliver.seq.0))
         .collect();
-    assert_eq!(all, [(1, 1), (1, 2), (2, 1), (2, 2)]);
-    assert_eq!(group.machine.inflight_of(NODE, Incarnation(0)).count(), 4, "control may be behind");
-    assert_eq!(group.machine.inflight_of(NODE, Incarnation(2)).count(), 0);
+    assert_eq!(all, [(1, 1), (2, 1)]);
+    assert_eq!(group.machine.oldest_inflight_of(NODE, Incarnation(0)).count(), 2, "control may be behind");
+    assert_eq!(group.machine.oldest_inflight_of(NODE, Incarnation(2)).count(), 0);
     assert_eq!(group.machine.inflight_of_session(SessionId(1), DeliverySeq(2)).count(), 1);
 }
 

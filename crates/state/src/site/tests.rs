@@ -431,7 +431,7 @@ fn takeover_avoids_packet_identifiers_only_if_entries_may_be_missing() {
         let (_, mut west) = partitions();
         west.turn(SECOND, Turn::Take(start));
         received(&mut west);
-        let first = west.group.machine.inflight_of(NODE, Incarnation(0)).next().unwrap();
+        let first = west.group.machine.oldest_inflight_of(NODE, Incarnation(0)).next().unwrap();
         assert_eq!(first.packet_id == id(1), is_next, "{start:?}");
     }
 }

@@ -181,3 +181,43 @@ fn connect_in_the_line_is_refused_when_its_node_is_declared_dead() {
         [ClientEvent::Refused(ReasonCode::SERVER_UNAVAILABLE)]
     ));
 }
+
+#[test]
+fn deliveries_that_a_link_has_lost_are_resent_in_steps() {
+    let mut world = with_fleet();
+    burst(&mut world, 1, 10, &PARTITIONS);
+    while let Some((from, to, message)) = world.network.pop_front() {
+        if !matches!(message, PeerMessage::Deliver { .. }) {
+            world.event(to, Event::Peer(from, message));
+        }
+    }
+    for leader in [NodeId(1), NodeId(3)] {
+        let node = &mut world.members.get_mut(&leader).unwrap().node;
+        node.step(Event::PeerUp(NodeId(2)), world.now);
+        node.turn(world.now);
+        let resent = node.actions.iter().map(|action| match action {
+            Action::Send(_, PeerMessage::Deliver { items, .. }) => items.len() as u64,
+            _ => 0,
+        });
+        assert_eq!(resent.sum::<u64>(), STEP);
+        world.turn(leader);
+    }
+    world.drain();
+    for conn in 1..=FLEET {
+        assert_eq!(world.delivered(2, conn), (1..=10).map(|number| number.to_string()).collect::<Vec<_>>());
+    }
+}
+
+#[test]
+fn status_counts_both_commands_of_a_retained_broadcast_in_the_line() {
+    let [plain, retained] = [false, true].map(|retain| publish_command(1, "all", retain));
+    let [once, twice] = [&plain, &retained].map(|second| {
+        let mut world = with_fleet();
+        let commands = [&plain, second, &plain, &plain].map(Bytes::clone);
+        let targets = PARTITIONS.into_iter().zip(commands).collect();
+        let node = &mut world.members.get_mut(&NodeId(1)).unwrap().node;
+        node.step(Event::Client(ConnId(1), ClientRequest::Publish { number: 1, targets }), world.now);
+        node.status(false, world.now).stream_bytes
+    });
+    assert_eq!(twice - once, retained.len());
+}
