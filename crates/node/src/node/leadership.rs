@@ -180,7 +180,10 @@ impl Node {
         let caught_up = |node: &NodeId| progress.iter().any(|(member, at)| member == node && at.0 >= floor);
         let order = self.leaders_of(group);
         let can_lead = |node: &NodeId| {
-            self.peers_up.contains(node) && caught_up(node) && is_to_lead(self.control(), *node)
+            self.peers_up.contains(node)
+                && caught_up(node)
+                && is_to_lead(self.control(), *node)
+                && !self.has_given_up(*node)
         };
         let fit = order.iter().find(|node| {
             if **node == self.id { stays } else { can_lead(node) && self.disk.trusts(**node, self.now) }

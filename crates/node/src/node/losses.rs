@@ -2,7 +2,7 @@
 //!
 //! Owns: [`Losses`]: who refuses connections, who is being declared lost, and since when others have been down.
 //! Does not: grant leases, or count their time; see `lease`.
-//! Invariants: a node that is being declared lost gets no lease. A refusal may be false, so the barrier waits for such a node until its
+//! Invariants: a node that is being declared lost gets no lease and no leadership. A refusal may be false, so the barrier waits for such a node until its
 //! lease has ended.
 //! Limits: one entry per node. Spec: contract D10, D11, D18. See: docs/decisions/0065-refused-connections.md.
 
@@ -78,6 +78,10 @@ impl Node {
             if !is_lost || !self.losses.declared.insert((node, incarnation)) {
                 continue;
             }
+            // Control proposes nothing during a transfer, and the barrier waits for this entry (D18).
+            if let Some(control) = self.groups.get_mut(&CONTROL) {
+                control.cancel_transfer(node);
+            }
             // A command in the stream of this node may wait until another leader has given a lease.
             if level >= LEADER_LOST_LEVEL {
                 self.losses.unproposed.push((node, incarnation));
@@ -85,6 +89,13 @@ impl Node {
                 self.push(CONTROL, &Command::NodeLost { node, incarnation }, Op::Quiet);
             }
         }
+    }
+
+    /// As leader of control: whether it has begun to declare the node's present incarnation lost.
+    pub(super) fn has_given_up(&self, node: NodeId) -> bool {
+        let known = self.control().and_then(|control| control.node(node));
+        self.lease_table.is_some()
+            && known.is_some_and(|(record, _)| self.losses.is_declared(node, record.incarnation))
     }
 
     /// Nodes that were declared lost, and may still run on their last lease.

@@ -145,6 +145,13 @@ impl Group {
         self.raw.transfer_leader(to.0);
     }
 
+    /// Gives up a transfer to this member, which Raft would do only after an election timeout.
+    pub fn cancel_transfer(&mut self, to: NodeId) {
+        if self.raw.raft.lead_transferee == Some(to.0) {
+            self.raw.raft.abort_leader_transfer();
+        }
+    }
+
     /// Whether a transfer is underway.
     pub fn transferring(&self) -> bool {
         self.raw.raft.lead_transferee.is_some()

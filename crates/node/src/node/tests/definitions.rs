@@ -101,6 +101,27 @@ fn change_does_not_wait_for_a_second_election_timeout_when_the_heirs_first_pre_v
 }
 
 #[test]
+fn change_does_not_wait_for_a_transfer_of_control_to_the_node_that_is_cut_off() {
+    let mut world = World::new(3);
+    world.until("ready", World::ready);
+    let leader = world.leader_of_control();
+    let away = NodeId(leader.0 % 3 + 1);
+    world.cut_off(away.0);
+    let begin = world.now;
+    world.event(leader, Event::Operate { number: 9, operation: change(1) });
+    // Until then, the silent node counts as caught up.
+    world.until("a moment later", |world| world.now + limits::TICK >= begin + limits::DISK_HANG);
+    let node = &mut world.members.get_mut(&leader).unwrap().node;
+    node.preferred.insert(CONTROL, away);
+    node.move_leadership(CONTROL);
+    assert!(node.groups[&CONTROL].transferring());
+
+    world.until("the answer", |world| world.members[&leader].operated.get(&9) == Some(&Ok(())));
+    assert!(world.now - begin <= limits::LEASE_WAIT + limits::TICK, "{:?}", world.now - begin);
+    assert!(world.members[&away].lease_until <= world.now);
+}
+
+#[test]
 fn flow_is_settled_when_every_node_routes_its_topics() {
     let mut world = World::new(3);
     world.until("ready", World::ready);
