@@ -2,8 +2,8 @@
 //!
 //! Owns: [`Losses`]: who refuses connections, who is being declared lost, and since when others have been down.
 //! Does not: grant leases, or count their time; see `lease`.
-//! Invariants: a node that is being declared lost gets no lease and no leadership. A refusal may be false, so the barrier waits for such a node until its
-//! lease has ended.
+//! Invariants: a node that is being declared lost gets no lease, and is not handed control. A refusal may be false, so the barrier waits for
+//! such a node until its lease has ended.
 //! Limits: one entry per node. Spec: contract D10, D11, D18. See: docs/decisions/0065-refused-connections.md.
 
 use core::time::Duration;
