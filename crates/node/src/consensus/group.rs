@@ -77,6 +77,8 @@ pub struct Leading {
     /// Commands waiting to be proposed.
     pub intake: Intake,
     copies: Budget,
+    /// The member whose answer a transfer waits for.
+    successor: Option<NodeId>,
 }
 
 /// A Raft group.

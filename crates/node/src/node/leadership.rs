@@ -171,10 +171,29 @@ impl Node {
         self.disk.is_trusted(self.now) && !(self.disk.is_low() && self.peers_know_unfit())
     }
 
-    /// Gives leadership of a group to the voter that should have it, of those that are there and caught up.
+    /// Begins to move leadership of a group, if another voter should have it. That voter must answer first: a transfer to one that
+    /// has just fallen silent would stop the group for an election timeout.
     pub(super) fn move_leadership(&mut self, id: GroupId) {
+        if let Some(successor) = self.successor(id)
+            && let Some(group) = self.groups.get_mut(&id)
+        {
+            group.ask_successor(successor);
+        }
+    }
+
+    /// The answer may be late, so the choice is made again.
+    pub(super) fn successor_answered(&mut self, id: GroupId, member: NodeId) {
+        if self.successor(id) != Some(member) {
+            self.move_leadership(id);
+        } else if let Some(group) = self.groups.get_mut(&id) {
+            group.transfer(member);
+        }
+    }
+
+    /// The voter that should lead a group instead of this node, of those that are there and caught up.
+    fn successor(&self, id: GroupId) -> Option<NodeId> {
         let stays = self.serves_as_leader();
-        let Some(group) = self.groups.get(&id).filter(|group| !group.transferring()) else { return };
+        let group = self.groups.get(&id).filter(|group| !group.transferring())?;
         let floor = group.committed().0.saturating_sub(CAUGHT_UP_ENTRIES).max(group.last_before_hang());
         let progress = group.progress();
         let caught_up = |node: &NodeId| progress.iter().any(|(member, at)| member == node && at.0 >= floor);
@@ -190,10 +209,7 @@ impl Node {
         });
         // A disk that has little room, or hung a moment ago, is still better than one that hangs now.
         let writing = || order.iter().find(|node| self.disk.is_outrun_by(**node, self.now) && can_lead(node));
-        let Some(best) = fit.or_else(writing).copied().filter(|best| *best != self.id) else { return };
-        if let Some(group) = self.groups.get_mut(&id) {
-            group.transfer(best);
-        }
+        fit.or_else(writing).copied().filter(|best| *best != self.id)
     }
 
     /// The voters of a group in the order in which they are to lead it. Who the group is no longer placed on comes last: it is

@@ -6,7 +6,7 @@
 use core::time::Duration;
 
 use quorate_state::{CONTROL, GroupId, NodeId, Owner};
-use raft::eraftpb::MessageType;
+use raft::eraftpb::{Message, MessageType};
 
 use super::retained::Wanted;
 use super::{Node, lease};
@@ -18,29 +18,7 @@ use crate::stream::Report;
 impl Node {
     pub(super) fn receive(&mut self, from: NodeId, message: PeerMessage, now: Duration) {
         match message {
-            PeerMessage::Raft(group, mut message) => {
-                if group == CONTROL {
-                    self.heed_leader(from, &mut message);
-                }
-                if group == CONTROL && message.get_msg_type() == MessageType::MsgRequestPreVote {
-                    self.tell_nodes(from);
-                }
-                let Some(group) = self.groups.get_mut(&group) else { return };
-                if from != self.id {
-                    group.note_shown(from, &message);
-                }
-                match group.lacks_acknowledged(&message) {
-                    Some((entry, last)) => self.actions.push_back(Action::Lost(format!(
-                        "node {} counts on entry {entry} of group {} here, and the log ends at {last}: entries that were \
-                         acknowledged are gone",
-                        from.0,
-                        group.id()
-                    ))),
-                    // Raft sends again what got lost.
-                    None if self.disk.is_log_full() && has_entries(&message) => (),
-                    None => group.receive(*message, self.now),
-                }
-            }
+            PeerMessage::Raft(group, message) => self.receive_raft(from, group, *message),
             PeerMessage::StreamAppend { group, stream, first, confirmed, commands } => {
                 let piece = crate::stream::Piece { first, confirmed, commands };
                 self.stream_append(from, group, stream, piece);
@@ -105,6 +83,33 @@ impl Node {
         }
     }
 
+    fn receive_raft(&mut self, from: NodeId, id: GroupId, mut message: Message) {
+        if id == CONTROL {
+            self.heed_leader(from, &mut message);
+            if message.get_msg_type() == MessageType::MsgRequestPreVote {
+                self.tell_nodes(from);
+            }
+        }
+        let Some(group) = self.groups.get_mut(&id) else { return };
+        if from != self.id {
+            group.note_shown(from, &message);
+        }
+        let is_successors = group.take_successors_answer(&message);
+        match group.lacks_acknowledged(&message) {
+            Some((entry, last)) => self.actions.push_back(Action::Lost(format!(
+                "node {} counts on entry {entry} of group {id} here, and the log ends at {last}: entries that were \
+                 acknowledged are gone",
+                from.0,
+            ))),
+            // Raft sends again what got lost.
+            None if self.disk.is_log_full() && has_entries(&message) => (),
+            None => group.receive(message, self.now),
+        }
+        if is_successors {
+            self.successor_answered(id, from);
+        }
+    }
+
     pub(super) fn deliver_to_self(&mut self, now: Duration) {
         while let Some(message) = self.to_self.pop_front() {
             self.receive(self.id, message, now);
@@ -152,6 +157,6 @@ impl Node {
 }
 
 /// Whether taking this message in adds to the log.
-pub(super) fn has_entries(message: &raft::eraftpb::Message) -> bool {
+pub(super) fn has_entries(message: &Message) -> bool {
     message.get_msg_type() == MessageType::MsgAppend && !message.entries.is_empty()
 }

@@ -42,6 +42,7 @@ mod retained;
 mod route_sweep;
 mod shares;
 mod takeover;
+mod transfer;
 mod wills;
 
 /// A log in memory, written when the node asks for it, and how many bodies were read from it.

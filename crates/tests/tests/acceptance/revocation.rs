@@ -365,7 +365,8 @@ fn round(stage: &mut Stage, plan: Plan) -> Timing {
     Timing { plan, took, lost_leader }
 }
 
-fn run(test: &str, rounds: usize) -> Vec<Timing> {
+/// The stage keeps the nodes' logs if it is dropped by a failure.
+fn run(test: &str, rounds: usize) -> (Stage, Vec<Timing>) {
     let mut stage = Stage::start(test);
     // Whatever is taken from a user too late, however late, ends up in this queue.
     let mut archive = stage.witness(0, Connect::durable("archive"));
@@ -375,7 +376,7 @@ fn run(test: &str, rounds: usize) -> Vec<Timing> {
     stage.witness(0, Connect::transient("closer")).publish_acked("from/nobody/late", b"", false).unwrap();
     assert_eq!(stage.witness(1, Connect::durable("archive")).receive().unwrap().topic, "from/nobody/late");
     stage.cluster.check_log().unwrap();
-    timings
+    (stage, timings)
 }
 
 #[test]
@@ -388,7 +389,7 @@ fn each_kind_of_revocation_holds_with_and_without_a_node_gone() {
 fn nothing_passes_once_a_revocation_has_returned() {
     let rounds = std::env::var("QUORATE_ROUNDS").map_or(ROUNDS, |rounds| rounds.parse().unwrap());
     let begin = Instant::now();
-    let timings = run("revocation", rounds);
+    let (_stage, timings) = run("revocation", rounds);
     let longest = |has_fault: bool, lost_leader: bool| {
         let chosen = || {
             timings

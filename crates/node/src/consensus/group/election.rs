@@ -113,8 +113,12 @@ impl Group {
             && self.applied.term == raft.term
             && self.time.may_lead(self.me, voters, now, wall)
         {
-            self.leading =
-                Some(Leading { term: raft.term, intake: Intake::default(), copies: Budget::default() });
+            self.leading = Some(Leading {
+                term: raft.term,
+                intake: Intake::default(),
+                copies: Budget::default(),
+                successor: None,
+            });
         }
     }
 
@@ -140,7 +144,25 @@ impl Group {
         self.leading.as_ref().is_some_and(|leading| leading.term == self.handed_term)
     }
 
-    /// Moves leadership to a member.
+    /// Asks the member that is to lead for a sign of life.
+    pub fn ask_successor(&mut self, member: NodeId) {
+        if let Some(leading) = &mut self.leading {
+            leading.successor = Some(member);
+            self.raw.ping();
+        }
+    }
+
+    /// Whether this message is the first answer since [`Group::ask_successor`]. A request does not show that the member hears its leader.
+    pub fn take_successors_answer(&mut self, message: &Message) -> bool {
+        let is_answer = matches!(
+            message.get_msg_type(),
+            MessageType::MsgHeartbeatResponse | MessageType::MsgAppendResponse
+        );
+        let leading = self.leading.as_mut().filter(|leading| is_answer && leading.term == message.term);
+        leading.and_then(|leading| leading.successor.take_if(|member| member.0 == message.from)).is_some()
+    }
+
+    /// Moves leadership to a member. Nothing is proposed until it leads, or an election timeout has passed.
     pub fn transfer(&mut self, to: NodeId) {
         self.raw.transfer_leader(to.0);
     }

@@ -113,7 +113,7 @@ fn change_does_not_wait_for_a_transfer_of_control_to_the_node_that_is_cut_off() 
     world.until("a moment later", |world| world.now + limits::TICK >= begin + limits::DISK_HANG);
     let node = &mut world.members.get_mut(&leader).unwrap().node;
     node.preferred.insert(CONTROL, away);
-    node.move_leadership(CONTROL);
+    node.successor_answered(CONTROL, away);
     assert!(node.groups[&CONTROL].transferring());
 
     world.until("the answer", |world| world.members[&leader].operated.get(&9) == Some(&Ok(())));

@@ -87,7 +87,7 @@ impl World {
         self.leader_of(CONTROL)
     }
 
-    fn leader_of(&self, id: GroupId) -> NodeId {
+    pub(super) fn leader_of(&self, id: GroupId) -> NodeId {
         let (_, member) = self.members.first_key_value().unwrap();
         let status = member.node.status(false, self.now);
         status.groups.iter().find(|group| group.group == id).and_then(|group| group.leader).unwrap()
