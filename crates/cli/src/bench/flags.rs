@@ -34,8 +34,8 @@ Shapes:
 With --rate, a message sent more than 5 ms late is timed from when it was due, so a broker stall shows in every \
 message it delayed. Server figures cover the whole run, including setup and cleanup.
 
-With --peer, the two brokers take turns, and the report has the median of each figure and the ratio of the two. The \
-peer gets the same login and TLS settings.")]
+With --peer, each turn measures both brokers. The report has the medians of their figures and of each turn's ratio, and \
+from six turns on a confidence interval. The peer gets the same login and TLS settings.")]
 pub struct BenchArgs {
     /// Load shape
     #[arg(value_enum)]

@@ -54,14 +54,18 @@ pub async fn run(args: BenchArgs) -> Outcome {
         summary.lost()
     } else {
         let (mut runs, mut peer_runs) = (Vec::new(), Vec::new());
-        for _ in 0..args.turns {
-            runs.push(of(args.clone()).await?);
-            let at_peer = |failure: Failure| Failure {
-                error: failure.error.map(|error| error.context("at the peer")),
-                hint: failure.hint.or_else(|| Some("check --peer and that broker's log".to_owned())),
-                ..failure
-            };
-            peer_runs.push(of(args.at_peer()).await.map_err(at_peer)?);
+        let at_peer = |failure: Failure| Failure {
+            error: failure.error.map(|error| error.context("at the peer")),
+            hint: failure.hint.or_else(|| Some("check --peer and that broker's log".to_owned())),
+            ..failure
+        };
+        // Each goes first in every other turn, so a machine that drifts favours neither.
+        for is_peers in [false, true, true, false].into_iter().cycle().take(2 * args.turns as usize) {
+            if is_peers {
+                peer_runs.push(of(args.at_peer()).await.map_err(at_peer)?);
+            } else {
+                runs.push(of(args.clone()).await?);
+            }
         }
         let comparison = Comparison::of(runs, peer_runs);
         report(args.output, &comparison, &comparison.render())?;

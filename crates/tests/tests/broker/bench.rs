@@ -47,13 +47,11 @@ fn peer_gets_the_same_load_in_each_turn() {
         wait_for("50 messages", || (total(cluster, "quorate_publishes_in_total") == 50.0).then_some(()))
             .unwrap();
     }
-    let delivered = |runs: &str| {
-        let rates = report[runs].as_array().unwrap().iter().map(|run| &run["load"]["delivery_rate"]);
-        rates.map(|rate| rate.as_f64().unwrap()).sum::<f64>()
-    };
+    let rate = |runs: &str, turn: usize| report[runs][turn]["load"]["delivery_rate"].as_f64().unwrap();
+    let ratio = |turn| rate("runs", turn) / rate("peer_runs", turn);
     let figures = report["figures"].as_array().unwrap();
     let figure = figures.iter().find(|figure| figure["name"] == "delivered per second").unwrap();
-    let expected = delivered("runs") / delivered("peer_runs");
+    let expected = ratio(0).midpoint(ratio(1));
     assert!((figure["ratio"].as_f64().unwrap() / expected - 1.0).abs() < 1e-6, "{report}");
 }
 
