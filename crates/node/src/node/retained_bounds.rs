@@ -11,7 +11,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use quorate_codec::TopicFilter;
+use quorate_codec::{Text, TopicFilter};
 use quorate_state::{GroupId, LogIndex};
 
 use super::Node;
@@ -40,7 +40,7 @@ struct Asking {
     missing: BTreeMap<GroupId, u64>,
     known: BTreeMap<GroupId, LogIndex>,
     waiting: Vec<Waiting>,
-    /// All of their filters, or none.
+    /// Filters that match at least what theirs do, or none.
     filters: Vec<TopicFilter>,
 }
 
@@ -127,13 +127,14 @@ impl Node {
     fn filters_to_name(&self, waiting: &[Waiting]) -> Vec<TopicFilter> {
         let is_flow =
             |one: &Waiting| self.connections.all.get(&one.conn).is_some_and(|connection| connection.is_flow);
+        if !self.reads_in_batches() || waiting.iter().any(is_flow) {
+            return Vec::new();
+        }
         let filters = waiting.iter().flat_map(|one| &one.retained).map(|subscription| &subscription.filter);
-        let names = self.reads_in_batches()
-            && filters.clone().nth(BOUND_FILTERS_MAX).is_none()
+        let are_few = filters.clone().nth(BOUND_FILTERS_MAX).is_none()
             && filters.clone().map(|filter| filter.as_str().len()).sum::<usize>()
-                <= RETAINED_FILTER_BYTES_MAX
-            && !waiting.iter().any(is_flow);
-        if names { filters.cloned().collect() } else { Vec::new() }
+                <= RETAINED_FILTER_BYTES_MAX;
+        if are_few { filters.cloned().collect() } else { covering(filters).into_iter().collect() }
     }
 
     fn partitions_read_by(&self, waiting: &Waiting) -> Vec<GroupId> {
@@ -175,6 +176,64 @@ impl Node {
         }
         for (group, query, filters) in again {
             self.ask_bound(group, query, filters);
+        }
+    }
+}
+
+/// One filter that matches every topic that these do: the levels that all begin with, and `#`. `None` if there is no such filter.
+fn covering<'a>(mut filters: impl Iterator<Item = &'a TopicFilter> + Clone) -> Option<TopicFilter> {
+    let mut common = filters.clone().next()?.as_str().split_inclusive('/').collect::<Vec<_>>();
+    common.pop_if(|last| !last.ends_with('/'));
+    let mut start = common.concat();
+    for filter in filters.clone() {
+        while !filter.as_str().starts_with(&start) {
+            start.truncate(start.len() - common.pop()?.len());
+        }
+    }
+    // [MQTT-4.7.2-1]: `#` alone matches no topic that begins with `$`.
+    if start.is_empty() && filters.any(|filter| filter.as_str().starts_with('$')) {
+        return None;
+    }
+    TopicFilter::new(Text::parse(&(start + "#")).ok()?).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_codec::TopicName;
+
+    use super::*;
+
+    #[test]
+    fn covering_filter_keeps_the_common_levels() {
+        for (filters, expected) in [
+            (["cmd/a/1", "cmd/a/2"], Some("cmd/a/#")),
+            (["cmd/ab/1", "cmd/a/1"], Some("cmd/#")),
+            (["+/cmd/#", "+/cmd/"], Some("+/cmd/#")),
+            (["a/1", "b/1"], Some("#")),
+            (["a/1", "$b/1"], None),
+        ] {
+            let filters = filters.map(|filter| TopicFilter::new(Text::parse(filter).unwrap()).unwrap());
+            assert_eq!(covering(filters.iter()).as_ref().map(TopicFilter::as_str), expected);
+        }
+    }
+
+    #[test]
+    fn covering_filter_misses_no_topic() {
+        let levels = ["", "a", "aä", "$a", "+", "#"];
+        let deeper = |paths: &[String]| -> Vec<String> {
+            paths.iter().flat_map(|path| levels.map(|level| format!("{path}/{level}"))).collect()
+        };
+        let one = levels.map(str::to_owned).to_vec();
+        let paths = [deeper(&deeper(&one)), deeper(&one), one].concat();
+        let texts = || paths.iter().map(|path| Text::parse(path).unwrap());
+        let filters: Vec<_> = texts().filter_map(|text| TopicFilter::new(text).ok()).collect();
+        for own in &filters {
+            let topics = texts().filter_map(|text| TopicName::new(text).ok());
+            let topics: Vec<_> = topics.filter(|topic| own.matches(topic)).collect();
+            for pair in filters.iter().flat_map(|other| [[own, other], [other, own]]) {
+                let misses = |cover: TopicFilter| !topics.iter().all(|topic| cover.matches(topic));
+                assert!(!covering(pair.into_iter()).is_some_and(misses), "{pair:?}");
+            }
         }
     }
 }

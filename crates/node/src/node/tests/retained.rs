@@ -4,7 +4,7 @@ use super::*;
 
 const READ: u8 = 25;
 const READ_SINGLY: u8 = 13;
-const BOUND: u8 = 18;
+const BOUND: u8 = 31;
 
 fn seen(world: &World, node: u64, conn: u64, what: fn(&ClientEvent) -> bool) -> usize {
     world.events(node, conn).iter().filter(|event| what(event)).count()
@@ -209,6 +209,21 @@ fn many_filters_take_one_question_for_each_partition() {
         assert!(sent(READ) <= partitions, "{} reads", sent(READ));
         assert!(sent(BOUND) <= partitions, "{} questions up to where", sent(BOUND));
         assert_eq!(sent(READ_SINGLY), 0);
+    }
+}
+
+#[test]
+fn many_filters_are_not_read_if_nothing_is_retained_below_their_common_levels() {
+    let mut world = World::new(3);
+    world.until("ready", World::ready);
+    retain(&mut world, 1, 1, &["home/state/99".to_owned()], 10);
+    for (conn, kind, count) in [(2, "command", 0), (3, "state", 1)] {
+        let filters = (0..100).map(|number| subscription(&format!("home/{kind}/{number}/#"))).collect();
+        world.connect(1, conn, kind, SessionExpiry::AtClose);
+        subscribe_all(&mut world, 1, conn, vec![filters]);
+        world.until("SUBACK", |world| seen(world, 1, conn, subscribed) == 1);
+        take(&mut world, 1, conn, count);
+        assert_eq!(world.frames.contains_key(&READ), count > 0, "{kind}");
     }
 }
 
