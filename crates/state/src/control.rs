@@ -15,6 +15,7 @@ use quorate_codec::{Text, TopicFilter};
 use crate::command::{AdvertisedListener, Command, Duty, NodeRecord};
 use crate::config::SessionLimits;
 use crate::definitions::{Definitions, Proposal};
+use crate::dirty_keys::DirtyKeys;
 use crate::effect::{Effect, Reply};
 use crate::group_state::{Apply, GroupState, Place};
 use crate::hash::partition_of_client;
@@ -216,7 +217,7 @@ pub struct Control {
     dirty_site: bool,
     dirty_nodes: BTreeSet<NodeId>,
     dirty_placement: BTreeSet<GroupId>,
-    dirty_routes: BTreeSet<TopicFilter>,
+    dirty_routes: DirtyKeys<TopicFilter>,
     dirty_listeners: BTreeSet<NodeId>,
     dirty_wishes: BTreeSet<NodeId>,
     dirty_members: BTreeSet<GroupId>,
@@ -269,7 +270,7 @@ impl Control {
             dirty_site: false,
             dirty_nodes: BTreeSet::new(),
             dirty_placement: BTreeSet::new(),
-            dirty_routes: BTreeSet::new(),
+            dirty_routes: DirtyKeys::default(),
             dirty_listeners: BTreeSet::new(),
             dirty_wishes: BTreeSet::new(),
             dirty_members: BTreeSet::new(),

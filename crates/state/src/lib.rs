@@ -29,6 +29,7 @@ pub mod topic_trie;
 
 mod deferred;
 mod delivery;
+mod dirty_keys;
 mod dispatch;
 mod displaced;
 mod drops;

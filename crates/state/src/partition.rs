@@ -13,6 +13,7 @@ use quorate_codec::{PacketId, TopicFilter};
 use crate::command::{Command, SessionExpiry};
 use crate::config::PartitionConfig;
 use crate::delivery::{Delivery, Totals};
+use crate::dirty_keys::DirtyKeys;
 use crate::displaced::Displaced;
 use crate::effect::{Deliver, DropReason, Effect, Reply};
 use crate::encode::CommandView;
@@ -90,9 +91,9 @@ pub struct Partition {
     /// Counts again what `displaced`, `due_wills` and `leaving` have.
     owed: Owed,
     /// Subscriptions that differ from the checkpoint.
-    dirty_subscriptions: BTreeSet<(SessionId, TopicFilter)>,
+    dirty_subscriptions: DirtyKeys<(SessionId, TopicFilter)>,
     /// Filters whose route position differs from the checkpoint.
-    dirty_routes: BTreeSet<TopicFilter>,
+    dirty_routes: DirtyKeys<TopicFilter>,
     /// Keys of records that have ended, and that the checkpoint may still have.
     ended: Vec<Vec<u8>>,
     matched: Vec<publish::Matched>,
@@ -179,8 +180,8 @@ impl Partition {
             parted: PartedWills::default(),
             leaving: LeavingWills::default(),
             owed: Owed::default(),
-            dirty_subscriptions: BTreeSet::new(),
-            dirty_routes: BTreeSet::new(),
+            dirty_subscriptions: DirtyKeys::default(),
+            dirty_routes: DirtyKeys::default(),
             ended: Vec::new(),
             matched: Vec::new(),
             copies_made: 0,
@@ -488,11 +489,7 @@ impl Partition {
             if subscription.is_fed_here(&filter) {
                 self.unlink(id, &filter);
             }
-            if session.stored {
-                self.dirty_subscriptions.insert((id, filter));
-            } else {
-                self.dirty_subscriptions.remove(&(id, filter));
-            }
+            self.dirty_subscriptions.delete((id, filter));
         }
         let (live, totals) = (&mut self.live, &mut self.totals);
         let (now, news) = (self.state.now, ShareNews::default());

@@ -12,6 +12,7 @@ use std::ops::Bound;
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_codec::{Text, TopicName};
 
+use crate::dirty_keys::DirtyKeys;
 use crate::expiry::Expires;
 use crate::ids::{LogIndex, MessageRef, Timestamp};
 use crate::wire::{DecodeError, Reader};
@@ -30,7 +31,7 @@ pub(crate) struct Retained {
     /// Topics whose message expires, in order of time.
     timers: BTreeSet<(Expires, Box<str>)>,
     /// Topics that differ from the checkpoint.
-    dirty: BTreeSet<Box<str>>,
+    dirty: DirtyKeys<Box<str>>,
 }
 
 /// One topic of a page: name, message, remaining lifetime in seconds.
@@ -72,23 +73,34 @@ impl Retained {
 
     /// Stores a message; returns the one it replaces.
     pub(crate) fn put(&mut self, topic: &str, message: RetainedMessage) -> Option<RetainedMessage> {
-        let before = self.remove(topic);
+        let before = self.insert(topic, message);
+        self.dirty.put(topic.into(), before.is_some());
+        before
+    }
+
+    fn insert(&mut self, topic: &str, message: RetainedMessage) -> Option<RetainedMessage> {
+        let before = self.topics.insert(topic.into(), message);
+        if let Some(before) = before {
+            self.cancel_timer(topic, before.expires);
+        }
         if message.expires != Expires::NEVER {
             self.timers.insert((message.expires, topic.into()));
         }
-        self.topics.insert(topic.into(), message);
-        self.dirty.insert(topic.into());
         before
     }
 
     /// Deletes a topic's message; returns it.
     pub(crate) fn remove(&mut self, topic: &str) -> Option<RetainedMessage> {
         let (name, before) = self.topics.remove_entry(topic)?;
-        self.dirty.insert(name.clone());
-        if before.expires != Expires::NEVER {
-            self.timers.remove(&(before.expires, name));
-        }
+        self.cancel_timer(topic, before.expires);
+        self.dirty.delete(name);
         Some(before)
+    }
+
+    fn cancel_timer(&mut self, topic: &str, expires: Expires) {
+        if expires != Expires::NEVER {
+            self.timers.remove(&(expires, topic.into()));
+        }
     }
 
     /// Deletes one message whose time has passed.
@@ -191,8 +203,7 @@ impl Retained {
 
     /// Topics that differ from the checkpoint, with their content or `None`; from now on the checkpoint has them.
     pub(crate) fn changes(&mut self) -> impl Iterator<Item = (Box<str>, Option<Vec<u8>>)> {
-        let dirty = std::mem::take(&mut self.dirty);
-        dirty.into_iter().map(|topic| {
+        self.dirty.take().map(|topic| {
             let content = self.topics.get(&topic).map(RetainedMessage::encode);
             (topic, content)
         })
@@ -207,8 +218,7 @@ impl Retained {
         if topic_name(topic).is_none() {
             return Err(DecodeError::Topic { at: 0 });
         }
-        self.put(topic, RetainedMessage { message, expires });
-        self.dirty.clear();
+        self.insert(topic, RetainedMessage { message, expires });
         Ok(message.index)
     }
 

@@ -40,7 +40,7 @@ impl Control {
                 self.placement.get(&group).map(|voters| voters_content(voters)),
             ));
         }
-        for filter in std::mem::take(&mut self.dirty_routes) {
+        for filter in self.dirty_routes.take() {
             changes.push((routes_key(&filter), self.routes.get(&filter).map(targets_content)));
         }
         for id in std::mem::take(&mut self.dirty_listeners) {

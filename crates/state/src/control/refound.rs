@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::command::{NodeRecord, RouteTarget};
 use crate::control::{ClusterConfig, Control};
+use crate::dirty_keys::DirtyKeys;
 use crate::ids::{Incarnation, NodeId};
 use crate::partition::Partition;
 
@@ -105,7 +106,7 @@ impl Control {
     fn forget_marks(&mut self) {
         self.dirty_nodes = BTreeSet::new();
         self.dirty_placement = BTreeSet::new();
-        self.dirty_routes = BTreeSet::new();
+        self.dirty_routes = DirtyKeys::default();
         self.dirty_listeners = BTreeSet::new();
         self.dirty_wishes = BTreeSet::new();
         self.dirty_members = BTreeSet::new();

@@ -3,6 +3,7 @@
 //! Owns: adding and removing routes. Does not: match topics, or find the routes that dead incarnations have left; nodes do both.
 //! Invariants: only a live node itself withdraws its routes. See: docs/decisions/0074-routes-end-in-steps.md.
 
+use std::collections::btree_map::Entry;
 use std::ops::Bound;
 
 use quorate_codec::TopicFilter;
@@ -37,8 +38,9 @@ impl Control {
             return;
         }
         let filter = filter.copied();
-        if self.routes.entry(filter.clone()).or_default().insert(target) {
-            self.dirty_routes.insert(filter.clone());
+        let targets = self.routes.entry(filter.clone()).or_default();
+        if targets.insert(target) {
+            self.dirty_routes.put(filter.clone(), targets.len() > 1);
             effects.push(Effect::RouteChanged { filter, target, added: true });
         }
     }
@@ -47,15 +49,18 @@ impl Control {
         if self.is_guests(target) {
             return;
         }
-        let Some(targets) = self.routes.get_mut(filter) else { return };
-        if !targets.remove(target) {
+        let Entry::Occupied(mut route) = self.routes.entry(filter.clone()) else { return };
+        if !route.get_mut().remove(target) {
             return;
         }
-        if targets.is_empty() {
-            self.routes.remove(filter);
+        // The command's filter would keep its whole log entry in memory.
+        let filter = route.key().clone();
+        if route.get().is_empty() {
+            route.remove();
+            self.dirty_routes.delete(filter.clone());
+        } else {
+            self.dirty_routes.put(filter.clone(), true);
         }
-        let filter = filter.copied();
-        self.dirty_routes.insert(filter.clone());
         effects.push(Effect::RouteChanged { filter, target, added: false });
     }
 

@@ -53,6 +53,22 @@ fn bootstrap_places_control_on_all_and_partitions_in_rotation() {
 }
 
 #[test]
+fn checkpoint_follows_a_route_whose_targets_come_and_go() {
+    let (mut group, mut store, mut random) = (live(3), Store::new(), Random(1));
+    for _ in 0..500 {
+        let (filter, target) = (filter("t"), RouteTarget::Partition(GroupId(1 + random.below(2) as u32)));
+        group.one(match random.below(2) {
+            0 => Command::RouteAdd { filter, target },
+            _ => Command::RouteRemove { filter, target },
+        });
+        if random.chance(20) {
+            write_changes(&mut store, group.machine.changes());
+            assert_eq!(store, group.machine.records().collect::<Store>());
+        }
+    }
+}
+
+#[test]
 fn routes_are_a_set() {
     let mut group = live(3);
     let add = Command::RouteAdd { filter: filter("t/#"), target: RouteTarget::Partition(GroupId(2)) };

@@ -45,12 +45,12 @@ impl Partition {
                 session_changes(session, &mut changes);
             }
         }
-        for filter in std::mem::take(&mut self.dirty_routes) {
+        for filter in self.dirty_routes.take() {
             let content =
                 self.filters.get(filter.as_str()).map(|subscribers| route_content(subscribers.route));
             changes.push((Key::new(kind::ROUTE_POSITION).text(filter.as_str()).finish(), content));
         }
-        for (id, filter) in std::mem::take(&mut self.dirty_subscriptions) {
+        for (id, filter) in self.dirty_subscriptions.take() {
             let subscription = self.sessions.get(id).and_then(|session| session.subscriptions.get(&filter));
             changes.push((subscription_key(id, filter.as_str()), subscription.map(|found| found.encode())));
         }
@@ -72,9 +72,10 @@ impl Partition {
     }
 
     /// About how many records [`Partition::changes`] would give: those of the kinds that take only a few bytes of log each.
+    /// A subscription and its route count as one, so that a single full session causes no checkpoint while it waits for its SUBACKs.
     #[must_use]
     pub fn changed_records(&self) -> usize {
-        self.dirty_routes.len() + self.dirty_subscriptions.len() + self.retained.changed()
+        self.dirty_routes.len().max(self.dirty_subscriptions.len()) + self.retained.changed()
     }
 
     /// All records, in byte order of their keys: a whole snapshot.

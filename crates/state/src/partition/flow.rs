@@ -176,7 +176,7 @@ impl Partition {
         self.ended.extend(flow.stop_awaiting().iter().map(|topic| covered_key(id, topic)));
         for (filter, subscription) in session.subscriptions.iter_mut() {
             subscription.options.retain_handling = RetainHandling::Never;
-            self.dirty_subscriptions.insert((id, filter.clone()));
+            self.dirty_subscriptions.put((id, filter.clone()), true);
         }
         marks.mark(session, dirty::FLOW);
     }

@@ -84,7 +84,7 @@ impl Partition {
             }
             None
         };
-        self.dirty_subscriptions.insert((id, filter));
+        self.dirty_subscriptions.put((id, filter), before.is_some());
         SubscribeResult { reason: granted(options.qos), existed: before.is_some(), route, version }
     }
 
@@ -121,19 +121,23 @@ impl Partition {
         } else if subscription.options.qos != QoS::AtMostOnce {
             self.share_unsubscribed(id, &filter, effects);
         }
-        self.dirty_subscriptions.insert((id, filter));
+        self.dirty_subscriptions.delete((id, filter));
         true
     }
 
     /// Makes the session a subscriber of the filter; returns where the filter's route was announced.
     fn link(&mut self, id: SessionId, filter: &TopicFilter, subscription: Subscription) -> StreamSeq {
-        let subscribers = self.filters.entry(filter.as_str(), || Subscribers::new(NO_ROUTE));
+        let mut existed = true;
+        let subscribers = self.filters.entry(filter.as_str(), || {
+            existed = false;
+            Subscribers::new(NO_ROUTE)
+        });
         subscribers.insert(id, subscription.into());
         if subscribers.route == NO_ROUTE {
             let target = RouteTarget::Partition(self.config.group);
             subscribers.route =
                 self.state.post(CONTROL, &Command::RouteAdd { filter: filter.clone(), target });
-            self.dirty_routes.insert(filter.clone());
+            self.dirty_routes.put(filter.clone(), existed);
         }
         subscribers.route
     }
@@ -146,7 +150,7 @@ impl Partition {
             self.filters.remove(filter.as_str());
             let target = RouteTarget::Partition(self.config.group);
             self.state.post(CONTROL, &Command::RouteRemove { filter: filter.clone(), target });
-            self.dirty_routes.insert(filter.clone());
+            self.dirty_routes.delete(filter.clone());
         }
     }
 }

@@ -6,7 +6,6 @@ use super::*;
 fn many_small_records_are_checkpointed_long_before_the_log_is_large() {
     let mut world = World::new(1);
     world.until("ready", World::ready);
-    // The partition has a route and a subscription for each filter; control has a route.
     const FILTERS: usize = 512;
     let clients = (0..).map(|number| format!("gateway-{number}")).filter(|id| home(id) == home("gateway"));
     for (client, conn) in clients.take(limits::CHECKPOINT_RECORDS / FILTERS).zip(1..) {
@@ -56,4 +55,20 @@ fn queued_copies_are_checkpointed_long_before_the_log_is_large_and_one_group_in_
             expected
         );
     }
+}
+
+#[test]
+fn subscriptions_that_come_and_go_leave_nothing_for_a_checkpoint() {
+    let mut world = World::new(1);
+    world.until("ready", World::ready);
+    world.connect(1, 1, "caller", DURABLE);
+    let changed = |world: &World| {
+        [CONTROL, home("caller")]
+            .map(|id| world.members[&NodeId(1)].node.groups[&id].machine().changed_records())
+    };
+    world.subscribe(1, 1, "reply/1");
+    assert_eq!(changed(&world), [1, 1]);
+    let filters = vec![subscription("reply/1").filter];
+    world.request(1, 1, ClientRequest::Unsubscribe { packet_id: PacketId::MIN, filters });
+    assert_eq!(changed(&world), [0, 0]);
 }
