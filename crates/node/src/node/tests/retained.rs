@@ -4,7 +4,8 @@ use super::*;
 
 const READ: u8 = 25;
 const READ_SINGLY: u8 = 13;
-const BOUND: u8 = 31;
+const BOUND: u8 = 18;
+const BOUND_WITH_FILTERS: u8 = 31;
 
 fn seen(world: &World, node: u64, conn: u64, what: fn(&ClientEvent) -> bool) -> usize {
     world.events(node, conn).iter().filter(|event| what(event)).count()
@@ -207,7 +208,8 @@ fn many_filters_take_one_question_for_each_partition() {
         let sent = |kind| world.frames.get(&kind).copied().unwrap_or_default();
         let partitions = cluster_config().partitions as usize;
         assert!(sent(READ) <= partitions, "{} reads", sent(READ));
-        assert!(sent(BOUND) <= partitions, "{} questions up to where", sent(BOUND));
+        let bounds = sent(BOUND) + sent(BOUND_WITH_FILTERS);
+        assert!(bounds <= partitions, "{bounds} questions up to where");
         assert_eq!(sent(READ_SINGLY), 0);
     }
 }
