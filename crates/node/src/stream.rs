@@ -115,6 +115,11 @@ impl<Op> NodeStream<Op> {
         self.copies.is_spent(self.applied)
     }
 
+    /// The last command that is known to be applied, and the last of all.
+    pub fn span(&self) -> (StreamSeq, StreamSeq) {
+        (StreamSeq(self.applied), StreamSeq(self.applied + self.queue.len() as u64))
+    }
+
     /// Bytes of commands not yet applied.
     pub fn bytes(&self) -> usize {
         self.bytes

@@ -48,7 +48,7 @@ pub enum Event {
     /// The cluster holds the node of a connection for dead: from now on the session has none, whatever its client knows.
     Forsaken { conn: Conn },
     /// The node of a connection with a will has died, or is held for dead. `held`: until then nobody had ended the connection, as the node
-    /// itself and the cluster knew, so that it was the cluster that did. `heard`: when the session's partition last heard the node.
+    /// itself and the cluster knew, so that it was the cluster that did. `heard`: the session's partition has applied what the node sent until then.
     NodeEnded { conn: Conn, held: bool, heard: Duration },
     /// A client sent PUBLISH; `dup`: the same packet as before, on a session that goes on.
     PublishSent { conn: Conn, id: MessageId, topic: Topic, qos: u8, dup: bool, retain: bool, empty: bool },

@@ -9,6 +9,7 @@ mod atlas;
 mod backups;
 mod connections;
 mod faults;
+mod heard;
 mod links;
 mod observe;
 mod process;
@@ -26,7 +27,7 @@ use bytes::Bytes;
 use quorate_codec::Packet;
 use quorate_node::ClientConfig;
 use quorate_state::command::NodeRecord;
-use quorate_state::{ClusterConfig, ConnId, GroupId, NodeId, PartitionConfig};
+use quorate_state::{ClusterConfig, ConnId, GroupId, Incarnation, NodeId, PartitionConfig};
 
 use crate::client::{ModelClient, Timer, Tools, Wish, text};
 use crate::features::Features;
@@ -38,6 +39,7 @@ use crate::workload;
 use backups::Backup;
 use connections::Pipe;
 use faults::Fault;
+use heard::Heard;
 use process::Host;
 pub use process::first_record;
 use revocations::Revocations;
@@ -135,8 +137,8 @@ pub struct World {
     network: Network,
     clients: Vec<ModelClient>,
     pipes: BTreeMap<Conn, Pipe>,
-    /// When the lease of each node was last prolonged while no cut lay between it and a group's leader: until then that group has heard it.
-    heard: BTreeMap<(NodeId, GroupId), Duration>,
+    /// Observed whenever a node's lease is prolonged while no cut lies between it and the group's leader.
+    heard: BTreeMap<(NodeId, Incarnation, GroupId), Heard>,
     /// The place of the node that last began to lead each group.
     leaders: BTreeMap<GroupId, usize>,
     last_conn: u64,

@@ -17,12 +17,17 @@ use super::clients::Op;
 use crate::action::{Action, Note};
 use crate::consensus::group::Group;
 use crate::peer::PeerMessage;
-use crate::stream::{Offer, Piece, Report, SEND_BYTES_MAX};
+use crate::stream::{NodeStream, Offer, Piece, Report, SEND_BYTES_MAX};
 
 impl Node {
     /// This node's stream identity.
     fn stream_id(&self) -> StreamId {
         StreamId::Node(self.id, self.incarnation)
+    }
+
+    /// Of this node's commands for a group: the last that is known to be applied, and the last of all.
+    pub fn stream_span(&self, group: GroupId) -> (StreamSeq, StreamSeq) {
+        self.streams.get(&group).map_or((StreamSeq(0), StreamSeq(0)), NodeStream::span)
     }
 
     /// Who to send a group's commands to.

@@ -20,7 +20,7 @@ use crate::oracle::{Conn, Delivery, Event, History, MessageId, WillSent};
 /// A client that is back so soon after its node died cancels the will: a little less than the cluster gives it, for clocks differ.
 const RETURN: Duration = Duration::from_millis(4_500);
 
-/// What a node knew of the end of a connection is known to its partition by then, if that still hears the node.
+/// A node has noticed the end of a connection by then, and has put it into its stream.
 const SETTLED: Duration = Duration::from_secs(5);
 
 /// Replicated time is stamped by leaders whose clocks differ a little from the world's.
@@ -36,7 +36,7 @@ struct Dying {
     said: bool,
     /// The client knows that it is over.
     over: Option<Duration>,
-    /// When its partition last heard its node, which then died or was declared dead.
+    /// Up to when its partition had heard its node, which then died or was declared dead.
     last_heard: Option<Duration>,
     /// Nobody else had ended it.
     by_cluster: Option<Duration>,

@@ -482,11 +482,8 @@ impl World {
             let client = self.clients.get(pipe.client as usize);
             if let Some(client) = client.filter(|client| client.plan.will_delay_s.is_some()) {
                 let home = partition_of_client(&client.plan.client_id, self.settings.cluster.partitions);
-                let heard = pipe
-                    .node
-                    .and_then(|(node, _)| self.heard.get(&(node, home)))
-                    .copied()
-                    .unwrap_or_default();
+                let heard = pipe.node.and_then(|(node, run)| self.heard.get(&(node, run, home)));
+                let heard = heard.map_or(Duration::ZERO, |heard| heard.until);
                 self.history.push(self.now, Event::NodeEnded { conn, held, heard });
             }
         }

@@ -252,7 +252,13 @@ impl World {
                 if !until.is_zero() {
                     let reached =
                         self.leaders.iter().filter(|(_, leader)| self.network.is_open(place, **leader));
-                    self.heard.extend(reached.map(|(group, _)| ((process.node.id(), *group), self.now)));
+                    for (&group, _) in reached {
+                        let stream = (process.node.id(), process.node.incarnation(), group);
+                        self.heard
+                            .entry(stream)
+                            .or_default()
+                            .observe(self.now, process.node.stream_span(group));
+                    }
                 }
                 process.lease_incarnation = process.node.incarnation();
                 self.forge_barrier(process);
