@@ -24,6 +24,7 @@ pub mod machine;
 pub mod once;
 pub mod partition;
 pub mod resource;
+pub mod shards;
 pub mod site;
 pub mod topic_trie;
 

@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use crate::hash::NumberState;
 use crate::limits::TOPIC_LEVELS_INLINE;
+use crate::shards::Shards;
 
 /// "No node", "no value", "no such level".
 const NONE: u32 = u32::MAX;
@@ -351,13 +352,13 @@ fn split_filter(filter: &str) -> (impl Iterator<Item = &str>, bool) {
 #[derive(Clone, Default, Debug)]
 struct Levels {
     /// Keys come from clients, so the hasher is seeded. Point lookups only.
-    ids: HashMap<Arc<str>, u32>,
+    ids: Shards<HashMap<Arc<str>, u32>>,
     slots: Slab<(Arc<str>, u32)>,
 }
 
 impl Levels {
     fn find(&self, level: &str) -> u32 {
-        self.ids.get(level).copied().unwrap_or(NONE)
+        self.ids.of(level).get(level).copied().unwrap_or(NONE)
     }
 
     fn text(&self, id: u32) -> &str {
@@ -372,7 +373,7 @@ impl Levels {
         }
         let text: Arc<str> = level.text.into();
         let id = self.slots.insert((Arc::clone(&text), 1));
-        self.ids.insert(text, id);
+        self.ids.of_mut(level.text).insert(text, id);
         id
     }
 
@@ -381,7 +382,7 @@ impl Levels {
         slot.1 -= 1;
         if slot.1 == 0 {
             let (level, _) = self.slots.remove(id);
-            self.ids.remove(&level);
+            self.ids.of_mut(&level).remove(&level);
         }
     }
 }

@@ -14,6 +14,7 @@ use quorate_codec::{PacketId, ReasonCode, Thin, TopicFilter};
 use quorate_connection::Deadline;
 use quorate_state::command::{RouteTarget, SessionExpiry, SubscribeFilter};
 use quorate_state::limits::{INFLIGHT_BYTES_MAX, PREFETCH_MAX};
+use quorate_state::shards::Shards;
 use quorate_state::{
     ConnId, DeliverySeq, Epoch, GroupId, NodeId, Owner, SessionId, ShareVersion, StreamSeq, SubscriptionList,
 };
@@ -152,7 +153,7 @@ pub(super) struct LocalRoute {
 pub(super) struct Connections {
     /// Boxed: ascending keys leave the nodes of the tree half empty.
     pub(super) all: BTreeMap<ConnId, Box<Connection>>,
-    pub(super) routes: HashMap<(TopicFilter, RouteTarget), LocalRoute>,
+    pub(super) routes: Shards<HashMap<(TopicFilter, RouteTarget), LocalRoute>>,
     pub(super) lingering: Lingering,
     /// Filters of closed connections that still count only because control was busy.
     pub(super) overdue: VecDeque<(TopicFilter, RouteTarget)>,
@@ -208,7 +209,7 @@ impl Connections {
             connection.filters.clear();
         }
         self.awaited.clear();
-        self.routes.clear();
+        self.routes = Shards::default();
         self.overdue.clear();
         self.unrouted.clear();
         self.lingering = Lingering::default();

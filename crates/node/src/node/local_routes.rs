@@ -144,23 +144,23 @@ impl Node {
             self.drop_local_route(filter, target);
         }
         let route = (filter, target);
-        if let Some(known) = self.connections.routes.get_mut(&route) {
+        if let Some(known) = self.connections.routes.of_mut(route.0.as_str()).get_mut(&route) {
             known.count += 1;
             return known.seq;
         }
         // The route may outlive the connection, whose filters share their storage.
         let kept = (route.0.copied(), target);
         let seq = self.push_unhurried(CONTROL, &Command::RouteAdd { filter: route.0, target }, Op::Quiet);
-        self.connections.routes.insert(kept, LocalRoute { count: 1, seq });
+        self.connections.routes.of_mut(kept.0.as_str()).insert(kept, LocalRoute { count: 1, seq });
         seq
     }
 
     fn drop_local_route(&mut self, filter: TopicFilter, target: RouteTarget) {
         let route = (filter, target);
-        let Some(known) = self.connections.routes.get_mut(&route) else { return };
+        let Some(known) = self.connections.routes.of_mut(route.0.as_str()).get_mut(&route) else { return };
         known.count = known.count.saturating_sub(1);
         if known.count == 0 {
-            self.connections.routes.remove(&route);
+            self.connections.routes.of_mut(route.0.as_str()).remove(&route);
             let (filter, target) = route;
             self.push(CONTROL, &Command::RouteRemove { filter, target }, Op::Quiet);
         }

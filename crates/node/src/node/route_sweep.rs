@@ -70,7 +70,7 @@ impl Node {
             for &target in targets {
                 let is_stale = match target.node() {
                     Some(node) if node == self.id => {
-                        !self.connections.routes.contains_key(&(filter.clone(), target))
+                        !self.connections.routes.of(filter.as_str()).contains_key(&(filter.clone(), target))
                     }
                     Some(node) => self.leads.contains(&CONTROL) && !control.is_live(node),
                     None => false,

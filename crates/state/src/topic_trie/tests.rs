@@ -73,7 +73,7 @@ fn remove_of_all_filters_leaves_only_the_root() {
     assert_eq!(trie.nodes.len(), 1);
     assert_eq!(trie.levels.slots.len(), 0);
     assert_eq!(trie.branches.len(), 0);
-    assert!(trie.levels.ids.is_empty());
+    assert!(trie.levels.ids.all().iter().all(|shard| shard.is_empty()));
 }
 
 #[test]
