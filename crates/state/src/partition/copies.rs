@@ -12,6 +12,9 @@ use crate::ids::SessionId;
 use crate::partition::Partition;
 use crate::wire::Reader;
 
+/// A node needs about as long to index and announce a resumed subscription as to make so many copies.
+const COPIES_PER_SUBSCRIPTION: u64 = 16;
+
 impl Partition {
     /// About how many copies an encoded command would make now.
     #[must_use]
@@ -32,12 +35,14 @@ impl Partition {
         }
     }
 
-    /// The same for a CONNECT, which fills the session's window.
+    /// The same for a CONNECT, which fills the session's window, and resumes or ends its subscriptions.
     #[must_use]
     pub fn copies_of_connect(&self, client_id: &str, receive_max: u16) -> u64 {
-        let session = self.sessions.by_client(client_id);
-        let waiting = session.map_or(0, |session| session.unsent_messages() + session.inflight.len() as u64);
-        waiting.min(receive_max.min(self.config.inflight_max).into()).saturating_sub(1)
+        let Some(session) = self.sessions.by_client(client_id) else { return 0 };
+        let waiting = session.unsent_messages() + session.inflight.len() as u64;
+        let sent = waiting.min(receive_max.min(self.config.inflight_max).into());
+        sent.saturating_sub(1)
+            + (session.subscriptions.len() as u64).saturating_sub(1) * COPIES_PER_SUBSCRIPTION
     }
 
     /// The same for acknowledgements, which make room in it.

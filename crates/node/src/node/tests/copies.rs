@@ -172,6 +172,24 @@ fn backlogs_of_a_returning_fleet_are_sent_in_steps_that_others_can_pass() {
 }
 
 #[test]
+fn sessions_with_several_filters_resume_in_steps_that_others_can_pass() {
+    let mut world = with_fleet();
+    for conn in 1..=FLEET {
+        world.subscribe(2, conn, "more");
+        world.drain();
+        world.request(2, conn, ClientRequest::Closed { expiry: None, normal: true });
+    }
+    world.drain();
+    fleet().zip(100..).for_each(|(id, conn)| world.begin_connect(1, conn, &id, DURABLE));
+    world.publish(1, 2, 1, "other", PARTITIONS[3], false);
+    drain_until(&mut world, |world| world.applied(1, 2) == [1]);
+    let is_back = |world: &World, conn| matches!(world.events(1, conn), [ClientEvent::Connected { .. }, ..]);
+    assert!(!is_back(&world, 100 + FLEET - 1));
+    world.drain();
+    assert!((100..100 + FLEET).all(|conn| is_back(&world, conn)));
+}
+
+#[test]
 fn connect_in_the_line_is_refused_when_its_node_is_declared_dead() {
     let mut world = with_returning_fleet();
     world.members.get_mut(&NodeId(1)).unwrap().node.give_up_incarnation();
