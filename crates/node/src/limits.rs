@@ -109,6 +109,12 @@ pub const RESUMED_AT_ONCE_MAX: usize = 128;
 /// Connections whose subscriptions are not all indexed; matching a topic searches the list of each. Further ones are indexed at once.
 pub const UNINDEXED_SESSIONS_MAX: usize = 8;
 
+/// A connection with up to so many subscriptions always frees them when it closes. That costs about as much as the rest of its end.
+pub const DEPARTED_AT_ONCE_MAX: usize = 32;
+
+/// Subscriptions of larger connections that a tick frees: a few milliseconds, for which publishers wait.
+pub const DEPARTED_PER_TICK_MAX: usize = 2048;
+
 /// How long the routes of a durable session stay after its connection: longer than clients wait before they reconnect.
 pub const ROUTE_LINGER: Duration = Duration::from_secs(5);
 

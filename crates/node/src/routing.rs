@@ -25,10 +25,12 @@ use quorate_state::{ConnId, GroupId, Message, NodeId, PublishTarget};
 use crate::edge::{DirectDelivery, DirectMessage, LocalChange};
 use crate::limits::RESUMED_AT_ONCE_MAX;
 use crate::peer::PeerMessage;
+use departed::Departed;
 use resumed::Unindexed;
 use shares::ByShare;
 pub use shares::{Draw, ShareMatch};
 
+mod departed;
 mod resumed;
 mod shares;
 
@@ -94,6 +96,8 @@ pub struct Routing {
     filters: BTreeMap<ConnId, BTreeSet<TopicFilter>>,
     /// Subscriptions of resumed sessions that `local` and `filters` do not have yet.
     unindexed: BTreeMap<ConnId, Unindexed>,
+    /// Subscriptions of closed connections that `local` still has.
+    departed: Departed,
     /// Local subscriptions of transient sessions.
     transient: usize,
     /// Connections that take nothing yet that these nodes forward.
@@ -166,6 +170,7 @@ impl Routing {
             handed_over: AtomicU64::new(0),
             filters: BTreeMap::new(),
             unindexed: BTreeMap::new(),
+            departed: Departed::default(),
             transient: 0,
             fences: BTreeMap::new(),
             marks: BTreeMap::new(),
@@ -292,6 +297,7 @@ impl Routing {
         partitions.dedup();
         let mut found = Vec::new();
         self.local.match_topic(topic, |subscriptions| found.extend_from_slice(subscriptions));
+        self.departed.leave_out(&mut found);
         self.unindexed.values().for_each(|rest| rest.match_topic(topic, &mut found));
         // By identifier last, so that the answer depends on the subscriptions alone.
         found.sort_unstable_by_key(|subscription| {
@@ -476,6 +482,7 @@ impl Routing {
     }
 
     fn add_local(&mut self, conn: ConnId, subscription: &SubscribeFilter, client: u64, durable: bool) {
+        self.remove_departed(1);
         let new = LocalSubscription::new(conn, subscription, client, durable);
         let subscribers = if subscription.filter.is_shared() {
             self.share_members.entry(&subscription.filter)
@@ -505,14 +512,6 @@ impl Routing {
             self.filters.remove(&conn);
         }
         self.remove_subscriber(conn, filter);
-        true
-    }
-
-    fn remove_connection(&mut self, conn: ConnId) -> bool {
-        let Some(filters) = self.filters.remove(&conn) else { return false };
-        for filter in &filters {
-            self.remove_subscriber(conn, filter);
-        }
         true
     }
 

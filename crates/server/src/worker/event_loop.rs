@@ -233,6 +233,7 @@ impl Worker {
             std::mem::take(&mut self.notices) >= NOTICES_PER_TICK_MIN && self.node.is_at_active_site();
         self.node.step(Event::WallClock(crate::process::clock::wall_time()), now);
         self.node.step(Event::Tick, now);
+        self.context.router.sweep();
     }
 
     /// Carries out what the node wants.

@@ -85,6 +85,14 @@ impl Router {
         }
     }
 
+    /// Frees some subscriptions of closed connections.
+    pub fn sweep(&self) {
+        // A tick with nothing to free must not wait for the lock.
+        if self.routing.try_read().is_some_and(|routing| routing.needs_sweep()) {
+            self.routing.write().sweep();
+        }
+    }
+
     /// The nodes among these that answer marks: all, once the level in use knows marks.
     fn marked_nodes(&self, among: impl Fn(&Links) -> Vec<NodeId>) -> BTreeSet<NodeId> {
         match &self.links {
