@@ -18,8 +18,11 @@ use crate::stream::NodeStream;
 #[derive(Debug, Default)]
 pub(super) struct Line {
     held: BTreeMap<ConnId, VecDeque<Waiting>>,
-    /// The same connections, by the stream that their next request waits for, longest waiting first. No list is empty.
-    parked: BTreeMap<GroupId, VecDeque<ConnId>>,
+    /// The same connections, by the stream that their next request waits for, and by ticket. No list is empty.
+    parked: BTreeMap<GroupId, BTreeMap<u64, ConnId>>,
+    /// Where each of those is parked.
+    places: BTreeMap<ConnId, (GroupId, u64)>,
+    last_ticket: u64,
     /// Those whose next request has not been looked at.
     fresh: VecDeque<ConnId>,
     bytes: usize,
@@ -59,13 +62,24 @@ impl Line {
         held.push_back(waiting);
     }
 
-    fn unpark(&mut self, group: GroupId) -> Option<ConnId> {
+    fn park(&mut self, conn: ConnId, group: GroupId) {
+        self.last_ticket += 1;
+        self.parked.entry(group).or_default().insert(self.last_ticket, conn);
+        self.places.insert(conn, (group, self.last_ticket));
+    }
+
+    fn unpark(&mut self, conn: ConnId) -> Option<ConnId> {
+        let (group, ticket) = self.places.remove(&conn)?;
         let parked = self.parked.get_mut(&group)?;
-        let conn = parked.pop_front();
+        parked.remove(&ticket);
         if parked.is_empty() {
             self.parked.remove(&group);
         }
-        conn
+        Some(conn)
+    }
+
+    fn unpark_first(&mut self, group: GroupId) -> Option<ConnId> {
+        self.unpark(*self.parked.get(&group)?.values().next()?)
     }
 
     /// Takes the next request of a connection that is in no list. If it has more, it is fresh again.
@@ -109,7 +123,7 @@ impl Node {
             let next = self.line.held.get(&conn).and_then(VecDeque::front);
             let groups = next.into_iter().flat_map(|waiting| &waiting.cost.groups);
             if let Some(busy) = groups.copied().find(|group| self.is_copying(*group)) {
-                self.line.parked.entry(busy).or_default().push_back(conn);
+                self.line.park(conn, busy);
             } else if let Some(waiting) = self.line.pop(conn) {
                 self.let_go(conn, waiting);
             }
@@ -123,7 +137,7 @@ impl Node {
 
     fn next_in_line(&mut self) -> Option<ConnId> {
         match self.freed_stream() {
-            Some(group) => self.line.unpark(group),
+            Some(group) => self.line.unpark_first(group),
             None => self.line.fresh.pop_front(),
         }
     }
@@ -138,11 +152,9 @@ impl Node {
     }
 
     fn release_all_of(&mut self, conn: ConnId) {
-        self.line.fresh.retain(|other| *other != conn);
-        self.line.parked.retain(|_, parked| {
-            parked.retain(|other| *other != conn);
-            !parked.is_empty()
-        });
+        if self.line.unpark(conn).is_none() {
+            self.line.fresh.retain(|other| *other != conn);
+        }
         for waiting in self.line.held.remove(&conn).unwrap_or_default() {
             self.let_go(conn, waiting);
         }
