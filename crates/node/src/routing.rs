@@ -19,6 +19,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use quorate_codec::{QoS, SubscriptionOptions, TopicFilter};
 use quorate_state::command::{RouteTarget, SubscribeFilter};
 use quorate_state::hash::stable_hash;
+use quorate_state::small_map::SmallMap;
 use quorate_state::topic_trie::TopicTrie;
 use quorate_state::{ConnId, GroupId, Message, NodeId, PublishTarget};
 
@@ -85,7 +86,7 @@ pub struct Routing {
     /// Nodes whose routes are ignored.
     absent: Vec<NodeId>,
     /// Local subscriptions per filter, ordered by connection, one per connection, never empty.
-    local: TopicTrie<Vec<LocalSubscription>>,
+    local: TopicTrie<SmallMap<ConnId, LocalSubscription>>,
     /// As `routes`, of shared subscriptions.
     share_routes: ByShare<RouteTarget>,
     /// As `local`, of shared subscriptions.
@@ -257,9 +258,11 @@ impl Routing {
     #[must_use]
     pub fn subscriptions_of(&self, conn: ConnId) -> Vec<OwnSubscription> {
         let own = |filter: &TopicFilter| {
-            let shared = filter.is_shared();
-            let all = if shared { self.share_members.get(filter) } else { self.local.get(filter.as_str()) }?;
-            let found = all.iter().find(|subscription| subscription.conn == conn)?;
+            let found = if filter.is_shared() {
+                self.share_members.get(filter)?.iter().find(|member| member.conn == conn)?
+            } else {
+                self.local.get(filter.as_str())?.get(conn)?
+            };
             Some(found.own(filter.clone()))
         };
         let rest = self.unindexed.get(&conn).into_iter().flat_map(Unindexed::subscriptions);
@@ -296,7 +299,10 @@ impl Routing {
         partitions.sort_unstable();
         partitions.dedup();
         let mut found = Vec::new();
-        self.local.match_topic(topic, |subscriptions| found.extend_from_slice(subscriptions));
+        self.local.match_topic(topic, |subscribers| {
+            found.reserve(subscribers.len());
+            subscribers.for_each(|_, subscription| found.push(*subscription));
+        });
         self.departed.leave_out(&mut found);
         self.unindexed.values().for_each(|rest| rest.match_topic(topic, &mut found));
         // By identifier last, so that the answer depends on the subscriptions alone.
@@ -484,23 +490,13 @@ impl Routing {
     fn add_local(&mut self, conn: ConnId, subscription: &SubscribeFilter, client: u64, durable: bool) {
         self.remove_departed(1);
         let new = LocalSubscription::new(conn, subscription, client, durable);
-        let subscribers = if subscription.filter.is_shared() {
-            self.share_members.entry(&subscription.filter)
+        // [MQTT-3.8.4-3] a subscription with the same filter is replaced.
+        let old = if subscription.filter.is_shared() {
+            self.share_members.join(&subscription.filter, new)
         } else {
-            self.local.entry(subscription.filter.as_str(), || Vec::with_capacity(1))
+            self.local.entry(subscription.filter.as_str(), SmallMap::default).insert(conn, new)
         };
-        match subscribers.binary_search_by_key(&conn, |old| old.conn) {
-            // [MQTT-3.8.4-3] a subscription with the same filter is replaced.
-            Ok(at) => {
-                if let Some(old) = subscribers.get_mut(at) {
-                    *old = new;
-                }
-            }
-            Err(at) => {
-                subscribers.insert(at, new);
-                self.transient += usize::from(!durable);
-            }
-        }
+        self.transient += usize::from(old.is_none() && !durable);
     }
 
     fn remove_local(&mut self, conn: ConnId, filter: &TopicFilter) -> bool {
@@ -516,18 +512,21 @@ impl Routing {
     }
 
     fn remove_subscriber(&mut self, conn: ConnId, filter: &TopicFilter) {
-        let shared = filter.is_shared();
-        let subscribers =
-            if shared { self.share_members.get_mut(filter) } else { self.local.get_mut(filter.as_str()) };
-        let subscribers = subscribers.expect("a filter of a connection has subscribers");
-        let at = subscribers.binary_search_by_key(&conn, |old| old.conn);
-        let removed = subscribers.remove(at.expect("the connection is one of them"));
-        self.transient -= usize::from(!removed.durable);
-        match (subscribers.is_empty(), shared) {
-            (true, true) => self.share_members.remove(filter),
-            (true, false) => drop(self.local.remove(filter.as_str())),
-            (false, _) => {}
+        let removed = if filter.is_shared() {
+            self.share_members.leave(filter, conn)
+        } else {
+            self.remove_unshared(conn, filter.as_str())
+        };
+        self.transient -= usize::from(!removed.expect("each filter of a connection is indexed").durable);
+    }
+
+    fn remove_unshared(&mut self, conn: ConnId, filter: &str) -> Option<LocalSubscription> {
+        let subscribers = self.local.get_mut(filter)?;
+        let removed = subscribers.remove(conn);
+        if subscribers.is_empty() {
+            self.local.remove(filter);
         }
+        removed
     }
 }
 

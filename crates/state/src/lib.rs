@@ -26,6 +26,7 @@ pub mod partition;
 pub mod resource;
 pub mod shards;
 pub mod site;
+pub mod small_map;
 pub mod topic_trie;
 
 mod deferred;

@@ -97,6 +97,29 @@ impl<T> ByShare<T> {
     }
 }
 
+impl ByShare<LocalSubscription> {
+    /// Adds a member; returns the subscription that its connection had in this group.
+    pub(super) fn join(&mut self, share: &TopicFilter, new: LocalSubscription) -> Option<LocalSubscription> {
+        let members = self.entry(share);
+        match members.binary_search_by_key(&new.conn, |old| old.conn) {
+            Ok(at) => members.get_mut(at).map(|old| std::mem::replace(old, new)),
+            Err(at) => {
+                members.insert(at, new);
+                None
+            }
+        }
+    }
+
+    pub(super) fn leave(&mut self, share: &TopicFilter, conn: ConnId) -> Option<LocalSubscription> {
+        let members = self.get_mut(share)?;
+        let left = members.remove(members.binary_search_by_key(&conn, |old| old.conn).ok()?);
+        if members.is_empty() {
+            self.remove(share);
+        }
+        Some(left)
+    }
+}
+
 /// The filter within the text of a shared subscription [MQTT-4.8.2-1].
 fn plain(share: &TopicFilter) -> &str {
     share.as_str().splitn(3, '/').nth(2).expect("the text of a shared subscription has a name and a filter")

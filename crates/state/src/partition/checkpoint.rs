@@ -317,7 +317,7 @@ impl Partition {
     ) -> Result<(), RestoreError> {
         if subscription.is_fed_here(&filter) {
             let subscribers = self.filters.entry(filter.as_str(), || Subscribers::new(NO_ROUTE));
-            subscribers.insert(id, subscription.into());
+            subscribers.sessions.insert(id, subscription.into());
         }
         let session = self.owner_of(kind::SUBSCRIPTION, id)?;
         session.subscriptions.insert(filter, subscription);

@@ -22,7 +22,8 @@ impl Partition {
         match CommandView::read_if_copying(Reader::new(command)) {
             Some(CommandView::Publish { message, fan_out: true, .. }) if message.qos != QoS::AtMostOnce => {
                 let mut matches = 0;
-                self.filters.match_topic(message.topic, |subscribers| matches += subscribers.len() as u64);
+                self.filters
+                    .match_topic(message.topic, |subscribers| matches += subscribers.sessions.len() as u64);
                 matches.saturating_sub(1)
             }
             Some(CommandView::Connect { connect, .. }) => {

@@ -91,7 +91,7 @@ impl Partition {
         assert_eq!(subscribers.len(), self.filters.len(), "a route for every filter that has a subscriber");
         for (filter, found) in self.filters.to_sorted() {
             let mut count = 0;
-            found.for_each(|_, _| count += 1);
+            found.sessions.for_each(|_, _| count += 1);
             assert_eq!(subscribers.get(filter.as_str()), Some(&count), "subscribers of {filter}");
             assert_ne!(found.route, NO_ROUTE, "the route of {filter} was announced");
         }

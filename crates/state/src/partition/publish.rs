@@ -82,7 +82,9 @@ impl Partition {
     /// All matching subscriptions, those of a session together.
     fn collect(&self, topic: &str, matched: &mut Vec<Matched>) {
         self.filters.match_topic(topic, |subscribers| {
-            subscribers.for_each(|session, interest| matched.push(Matched { session, interest: *interest }));
+            subscribers
+                .sessions
+                .for_each(|session, interest| matched.push(Matched { session, interest: *interest }));
         });
         if !matched.is_sorted_by_key(|matched| matched.session) {
             matched.sort_by_key(|matched| matched.session);

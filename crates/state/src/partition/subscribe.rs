@@ -132,7 +132,7 @@ impl Partition {
             existed = false;
             Subscribers::new(NO_ROUTE)
         });
-        subscribers.insert(id, subscription.into());
+        subscribers.sessions.insert(id, subscription.into());
         if subscribers.route == NO_ROUTE {
             let target = RouteTarget::Partition(self.config.group);
             subscribers.route =
@@ -145,8 +145,8 @@ impl Partition {
     /// Takes the session from the filter's subscribers; the last one takes the route along.
     pub(super) fn unlink(&mut self, id: SessionId, filter: &TopicFilter) {
         let Some(subscribers) = self.filters.get_mut(filter.as_str()) else { return };
-        subscribers.remove(id);
-        if subscribers.is_empty() {
+        subscribers.sessions.remove(id);
+        if subscribers.sessions.is_empty() {
             self.filters.remove(filter.as_str());
             let target = RouteTarget::Partition(self.config.group);
             self.state.post(CONTROL, &Command::RouteRemove { filter: filter.clone(), target });
