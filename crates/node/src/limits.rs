@@ -109,6 +109,12 @@ pub const RESUMED_AT_ONCE_MAX: usize = 128;
 /// Connections whose subscriptions are not all indexed; matching a topic searches the list of each. Further ones are indexed at once.
 pub const UNINDEXED_SESSIONS_MAX: usize = 8;
 
+/// Receivers of a topic up to which each publisher caches its own list of them: about 1 KiB.
+pub const OWN_ANSWER_RECEIVERS_MAX: usize = 16;
+
+/// Receivers in the longer lists, which a node's publishers share: about 20 MiB. The next list replaces them all.
+pub const LARGE_ANSWERS_RECEIVERS_MAX: usize = 256 * 1024;
+
 /// A connection with up to so many subscriptions always frees them when it closes. That costs about as much as the rest of its end.
 pub const DEPARTED_AT_ONCE_MAX: usize = 32;
 

@@ -1,38 +1,41 @@
 //! Who receives a published message: the cluster's routes and the subscriptions of this node's connections.
 //!
-//! Owns: [`Routing`] (filter to partitions and nodes; filter to local connections), [`RouteMatch`] (the answer for one
-//! topic), [`RouteCache`] (recent answers of one publisher).
+//! Owns: [`Routing`] (filter to partitions and nodes; filter to local connections).
 //! Does not: deliver; decide what a partition does with its durable sessions.
 //! Invariants: every change makes a new version, so that an answer of the current version is the current answer;
 //! a connection receives one direct copy of a message however many of its subscriptions match; a durable session
 //! receives directly only what its subscriptions lower to QoS 0, because its partition delivers the rest; nothing that was
 //! forwarded before a session came to a connection reaches it there; answers do
 //! not depend on the order in which routes were added.
-//! Limits: ROUTE_CACHE_TOPICS_MAX per cache; about 100 bytes per distinct filter; the number of routes is bounded by
+//! Limits: about 100 bytes per distinct filter; the number of routes is bounded by
 //! the cluster's sessions, the number of local subscriptions by `ClientConfig::subscriptions_max` per connection.
 //! Spec: MQTT 5, 3.3.4, 3.8.3.1, 4.7. See: docs/decisions/0001-session-homed-partitions.md.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 
 use quorate_codec::{QoS, SubscriptionOptions, TopicFilter};
 use quorate_state::command::{RouteTarget, SubscribeFilter};
-use quorate_state::hash::stable_hash;
 use quorate_state::small_map::SmallMap;
 use quorate_state::topic_trie::TopicTrie;
-use quorate_state::{ConnId, GroupId, Message, NodeId, PublishTarget};
+use quorate_state::{ConnId, GroupId, NodeId};
 
 use crate::edge::{DirectDelivery, DirectMessage, LocalChange};
 use crate::limits::RESUMED_AT_ONCE_MAX;
 use crate::peer::PeerMessage;
+use cache::LargeAnswers;
+pub use cache::RouteCache;
 use departed::Departed;
 use resumed::Unindexed;
+pub use route_match::{LocalMatch, RouteMatch};
 use shares::ByShare;
 pub use shares::{Draw, ShareMatch};
 
+mod cache;
 mod departed;
 mod resumed;
+mod route_match;
 mod shares;
 
 /// Topics whose answer a publisher keeps. Most publish to a few topics; more only cost the match again. Worst case
@@ -60,21 +63,6 @@ pub fn retained_partition(topic: &str, partitions: u32) -> GroupId {
     quorate_state::hash::partition_of_topic(topic, partitions)
 }
 
-/// The partitions that a message goes to, when durable subscriptions of `fan_out` match it: of `partitions` in all, one
-/// holds the retained message of the topic.
-fn publish_targets(message: &Message, fan_out: &[GroupId], partitions: u32) -> Vec<PublishTarget> {
-    let target = |group: &GroupId| PublishTarget { group: *group, store_retained: false, fan_out: true };
-    let mut targets: Vec<PublishTarget> = fan_out.iter().map(target).collect();
-    if message.retain {
-        let group = retained_partition(message.topic.as_str(), partitions);
-        match targets.iter_mut().find(|target| target.group == group) {
-            Some(target) => target.store_retained = true,
-            None => targets.push(PublishTarget { group, store_retained: true, fan_out: false }),
-        }
-    }
-    targets
-}
-
 /// The routes as one node knows them. Shared by its connections, read mostly.
 #[derive(Debug)]
 pub struct Routing {
@@ -93,6 +81,8 @@ pub struct Routing {
     share_members: ByShare<LocalSubscription>,
     /// Messages handed over by [`Routing::hand_over`]: each has its own draw.
     handed_over: AtomicU64,
+    /// Publishers add to it while they read the table.
+    large_answers: Mutex<LargeAnswers>,
     /// Filters of each connection, so that its end takes them all out.
     filters: BTreeMap<ConnId, BTreeSet<TopicFilter>>,
     /// Subscriptions of resumed sessions that `local` and `filters` do not have yet.
@@ -169,6 +159,7 @@ impl Routing {
             share_routes: ByShare::default(),
             share_members: ByShare::default(),
             handed_over: AtomicU64::new(0),
+            large_answers: Mutex::default(),
             filters: BTreeMap::new(),
             unindexed: BTreeMap::new(),
             departed: Departed::default(),
@@ -527,232 +518,6 @@ impl Routing {
             self.local.remove(filter);
         }
         removed
-    }
-}
-
-/// Who receives messages of one topic, at one version of the routes.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct RouteMatch {
-    /// Version of the routes this answer belongs to.
-    pub version: u64,
-    /// Partitions with durable subscriptions of QoS 1 or 2, or share groups, that match, ordered.
-    pub partitions: Vec<GroupId>,
-    /// Other nodes with connections that take messages of every QoS directly, ordered.
-    pub nodes: Vec<NodeId>,
-    /// Further nodes, with connections that take messages of QoS 0 directly and no others, ordered.
-    pub nodes_qos0: Vec<NodeId>,
-    /// Connections of this node with a matching subscription, ordered.
-    pub local: Vec<LocalMatch>,
-    /// Share groups that match, in the order of their texts.
-    pub shares: Vec<ShareMatch>,
-}
-
-impl RouteMatch {
-    /// The partitions that this message goes to.
-    #[must_use]
-    pub fn targets(&self, message: &Message, partitions: u32) -> Vec<PublishTarget> {
-        // Durable subscriptions take messages of QoS 0 directly.
-        let fan_out = if message.qos == QoS::AtMostOnce { &[] } else { &self.partitions[..] };
-        publish_targets(message, fan_out, partitions)
-    }
-
-    /// Whether anyone is to receive a message of this QoS directly.
-    #[must_use]
-    pub fn has_direct(&self, qos: QoS) -> bool {
-        let shared = || self.shares.iter().any(|share| share.is_direct(qos));
-        self.other_nodes(qos).next().is_some() || !self.local.is_empty() || shared()
-    }
-
-    /// Other nodes that are to have a message of this QoS. One that goes to partitions is not sent to the nodes of their
-    /// sessions as well: it would arrive after the partition's copy, and be a second one if the client has lowered its
-    /// subscription to QoS 0 by then.
-    fn other_nodes(&self, qos: QoS) -> impl Iterator<Item = NodeId> {
-        let lowest = if qos == QoS::AtMostOnce { &self.nodes_qos0[..] } else { &[] };
-        self.nodes.iter().chain(lowest).copied()
-    }
-
-    /// Whether there is no receiver at all of a message of QoS 1 or 2.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.partitions.is_empty() && !self.has_direct(QoS::AtLeastOnce)
-    }
-
-    /// Hands a message to all who receive it directly: connections of this node, other nodes, and of each share group
-    /// the member that the draw chooses.
-    pub fn hand_over(
-        &self,
-        message: &Arc<DirectMessage>,
-        draw: Draw,
-        direct: &mut Vec<(ConnId, DirectDelivery)>,
-        forwards: &mut Vec<(NodeId, PeerMessage)>,
-    ) {
-        let nodes = self.other_nodes(message.message.qos);
-        forwards.extend(nodes.map(|node| (node, PeerMessage::Forward(Arc::clone(message)))));
-        self.deliver(message, direct);
-        shares::dispatch(&self.shares, message, draw, direct, forwards);
-    }
-
-    /// The direct deliveries of a message to connections of this node, in order of the connections; not those by shares.
-    fn deliver(&self, message: &Arc<DirectMessage>, out: &mut Vec<(ConnId, DirectDelivery)>) {
-        for matched in &self.local {
-            let Some(granted) = matched.granted_to(message.message.publisher) else { continue };
-            let mut granted = granted;
-            if matched.durable && granted.qos.min(message.message.qos) != QoS::AtMostOnce {
-                // The session's partition delivers it, and knows nothing of what this adds.
-                let Some(further) = &granted.further else { continue };
-                granted = further;
-            }
-            out.push((matched.conn, granted.delivery(message)));
-        }
-    }
-}
-
-/// One connection of this node with all of its subscriptions that match a topic, taken together.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct LocalMatch {
-    /// The connection.
-    conn: ConnId,
-    /// Hash of its client identifier.
-    client: u64,
-    /// Whether its session is durable.
-    durable: bool,
-    /// For messages of other clients.
-    others: Granted,
-    /// For messages of the client itself.
-    own: Own,
-}
-
-/// What overlapping subscriptions grant together: [MQTT-3.3.4-2] the highest QoS, [MQTT-3.3.4-4] all identifiers.
-#[derive(Clone, PartialEq, Eq, Debug)]
-struct Granted {
-    qos: QoS,
-    retain_as_published: bool,
-    identifiers: Vec<u32>,
-    /// What the subscriptions of QoS 0 alone grant, when higher ones match too and it has identifiers. The partition
-    /// of a durable session does not know these subscriptions, so their identifiers go out with a further copy
-    /// [MQTT-3.3.4-5].
-    further: Option<Box<Granted>>,
-}
-
-/// What No Local leaves of the match for the client's own messages [MQTT-3.8.3-3].
-#[derive(Clone, PartialEq, Eq, Debug)]
-enum Own {
-    /// No subscription has No Local.
-    AsOthers,
-    /// All have it.
-    Nothing,
-    /// Some have it; this is what the rest grants.
-    Less(Box<Granted>),
-}
-
-impl LocalMatch {
-    /// The connection.
-    #[must_use]
-    pub fn conn(&self) -> ConnId {
-        self.conn
-    }
-
-    /// `subscriptions` are those of one connection that match.
-    fn combine(subscriptions: &[LocalSubscription]) -> Option<LocalMatch> {
-        let first = subscriptions.first()?;
-        let others = Granted::of(subscriptions.iter())?;
-        let own = if subscriptions.iter().any(|subscription| subscription.no_local) {
-            let rest = subscriptions.iter().filter(|subscription| !subscription.no_local);
-            Granted::of(rest).map_or(Own::Nothing, |granted| Own::Less(Box::new(granted)))
-        } else {
-            Own::AsOthers
-        };
-        Some(LocalMatch { conn: first.conn, client: first.client, durable: first.durable, others, own })
-    }
-
-    /// What the connection is to receive of a message by `publisher`.
-    fn granted_to(&self, publisher: u64) -> Option<&Granted> {
-        if publisher != self.client {
-            return Some(&self.others);
-        }
-        match &self.own {
-            Own::AsOthers => Some(&self.others),
-            Own::Nothing => None,
-            Own::Less(granted) => Some(granted),
-        }
-    }
-}
-
-impl Granted {
-    fn of<'a>(subscriptions: impl Iterator<Item = &'a LocalSubscription> + Clone) -> Option<Granted> {
-        let lowest = |subscription: &&LocalSubscription| subscription.qos == QoS::AtMostOnce;
-        let mut all = Granted::sum(subscriptions.clone())?;
-        if all.qos != QoS::AtMostOnce {
-            let further = Granted::sum(subscriptions.filter(lowest));
-            all.further = further.filter(|further| !further.identifiers.is_empty()).map(Box::new);
-        }
-        Some(all)
-    }
-
-    fn delivery(&self, message: &Arc<DirectMessage>) -> DirectDelivery {
-        DirectDelivery {
-            qos: self.qos.min(message.message.qos),
-            retain: message.message.retain && self.retain_as_published,
-            identifiers: self.identifiers.clone(),
-            message: Arc::clone(message),
-            is_compact: false,
-        }
-    }
-
-    /// `None` for no subscriptions.
-    fn sum<'a>(subscriptions: impl Iterator<Item = &'a LocalSubscription>) -> Option<Granted> {
-        let mut granted: Option<Granted> = None;
-        for subscription in subscriptions {
-            let sum = granted.get_or_insert(Granted {
-                qos: QoS::AtMostOnce,
-                retain_as_published: false,
-                identifiers: Vec::new(),
-                further: None,
-            });
-            sum.qos = sum.qos.max(subscription.qos);
-            sum.retain_as_published |= subscription.retain_as_published;
-            sum.identifiers.extend(subscription.identifier);
-        }
-        granted
-    }
-}
-
-/// Answers for the topics that one publisher used last. A topic has one place, so looking up costs one hash; another
-/// topic with the same place takes it over.
-#[derive(Debug, Default)]
-pub struct RouteCache {
-    places: Vec<CachedRoute>,
-}
-
-type CachedRoute = Option<(Box<str>, Arc<RouteMatch>)>;
-
-impl RouteCache {
-    /// The current answer for `topic`, from the cache if it is of the current version.
-    pub fn lookup(&mut self, routing: &Routing, topic: &str) -> Arc<RouteMatch> {
-        let place = self.place_of(topic);
-        if let Some((known, found)) = place
-            && **known == *topic
-        {
-            if found.version != routing.version() {
-                *found = routing.matches(topic);
-            }
-            return Arc::clone(found);
-        }
-        let found = routing.matches(topic);
-        *place = Some((topic.into(), Arc::clone(&found)));
-        found
-    }
-
-    /// Many devices publish to one topic only: they need one place, and no hash.
-    fn place_of(&mut self, topic: &str) -> &mut CachedRoute {
-        match &self.places[..] {
-            [] => self.places = vec![None],
-            [Some((only, _))] if **only != *topic => self.places = vec![None; ROUTE_CACHE_TOPICS_MAX],
-            _ => {}
-        }
-        let hash = if self.places.len() == 1 { 0 } else { stable_hash(topic.as_bytes()) };
-        let at = usize::try_from(hash % ROUTE_CACHE_TOPICS_MAX as u64);
-        at.ok().and_then(|at| self.places.get_mut(at)).expect("the remainder is below the size")
     }
 }
 

@@ -66,7 +66,7 @@ impl<T> ByShare<T> {
     /// What is stored of a group; empty and to be filled when there was nothing.
     pub(super) fn entry(&mut self, share: &TopicFilter) -> &mut Vec<T> {
         let groups = self.groups.entry(plain(share), Vec::new);
-        let at = match groups.binary_search_by(|(other, _)| other.as_str().cmp(share.as_str())) {
+        let at = match search(groups, share) {
             Ok(at) => at,
             Err(at) => {
                 groups.insert(at, (share.clone(), Vec::new()));
@@ -78,19 +78,21 @@ impl<T> ByShare<T> {
 
     pub(super) fn get(&self, share: &TopicFilter) -> Option<&Vec<T>> {
         let groups = self.groups.get(plain(share))?;
-        groups.iter().find(|(other, _)| other == share).map(|(_, stored)| stored)
+        groups.get(search(groups, share).ok()?).map(|(_, stored)| stored)
     }
 
     /// What is stored of a group.
     pub(super) fn get_mut(&mut self, share: &TopicFilter) -> Option<&mut Vec<T>> {
         let groups = self.groups.get_mut(plain(share))?;
-        groups.iter_mut().find(|(other, _)| other == share).map(|(_, stored)| stored)
+        let at = search(groups, share).ok()?;
+        groups.get_mut(at).map(|(_, stored)| stored)
     }
 
     /// Forgets a group.
     pub(super) fn remove(&mut self, share: &TopicFilter) {
         let Some(groups) = self.groups.get_mut(plain(share)) else { return };
-        groups.retain(|(other, _)| other != share);
+        let Ok(at) = search(groups, share) else { return };
+        groups.remove(at);
         if groups.is_empty() {
             self.groups.remove(plain(share));
         }
@@ -120,13 +122,17 @@ impl ByShare<LocalSubscription> {
     }
 }
 
+fn search<T>(groups: &[(TopicFilter, T)], share: &TopicFilter) -> Result<usize, usize> {
+    groups.binary_search_by(|(other, _)| other.as_str().cmp(share.as_str()))
+}
+
 /// The filter within the text of a shared subscription [MQTT-4.8.2-1].
 fn plain(share: &TopicFilter) -> &str {
     share.as_str().splitn(3, '/').nth(2).expect("the text of a shared subscription has a name and a filter")
 }
 
 /// A share group that matches a topic.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct ShareMatch {
     /// Its whole text.
     pub share: TopicFilter,
@@ -135,7 +141,7 @@ pub struct ShareMatch {
     /// Other nodes with members, ordered.
     nodes: Vec<NodeId>,
     /// Members that are connections of this node: first those of QoS 0.
-    members: Vec<LocalMatch>,
+    pub(super) members: Vec<LocalMatch>,
     /// How many those are.
     of_qos_0: usize,
 }

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use quorate_codec::{RetainHandling, SubscriptionOptions, Text, TopicName};
 use quorate_state::Message;
 
+mod cache;
 mod departed;
 mod resumed;
 mod shares;
