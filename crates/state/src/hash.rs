@@ -11,7 +11,7 @@ use quorate_codec::TopicFilter;
 use crate::ids::GroupId;
 
 /// Odd multiplier with well spread bits (from the golden ratio).
-const MULTIPLIER: u64 = 0x9E37_79B9_7F4A_7C15;
+pub(crate) const MULTIPLIER: u64 = 0x9E37_79B9_7F4A_7C15;
 
 /// Hash of bytes, eight at a time, stable for ever.
 #[must_use]

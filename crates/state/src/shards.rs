@@ -3,7 +3,7 @@
 //! A table that grows hashes all its keys again. With a million texts, that stops the worker for most of its lease.
 //! Owns: which part has a text. Invariants: the parts fill at different rates, so they do not grow at the same time.
 
-use crate::hash::stable_hash;
+use crate::hash::MULTIPLIER;
 
 const SHARDS: usize = 64;
 
@@ -36,9 +36,12 @@ impl<T> Shards<T> {
 }
 
 /// Maps the hash, as a fraction x, to x (x + 2) / 3. The slope doubles from 0 to 1, so the first shard gets twice the share of the last.
+#[inline]
 fn shard_of(text: &str) -> usize {
     const ONE: usize = 1 << 12;
-    let x = (stable_hash(text.as_bytes()) >> 52) as usize;
+    // Every lookup waits for this hash, so it is a cheap one. Texts that collide only share a table, whose own hasher is seeded.
+    let hash = text.bytes().fold(0_u64, |hash, byte| hash.wrapping_mul(33).wrapping_add(byte.into()));
+    let x = (hash.wrapping_mul(MULTIPLIER) >> 52) as usize;
     SHARDS * x * (x + 2 * ONE) / (3 * ONE * ONE)
 }
 
