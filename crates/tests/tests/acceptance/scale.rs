@@ -285,3 +285,29 @@ fn messages_flow_during_a_burst_to_a_hundred_thousand_sessions() {
         run.end();
     }
 }
+
+#[test]
+#[ignore = "minutes long; see CONTRIBUTING.md"]
+fn memory_of_a_fleet_does_not_grow_as_publishers_times_subscribers() {
+    for count in [1000, 10_000] {
+        let mut run = Run::start("fleet", count);
+        let open = |number: usize| {
+            let (mut raw, _) = connect(&run.cluster, 1, &Connect::transient(&format!("pump-{number}")));
+            let common = (0..FILTERS_PER_SESSION).map(|part| format!("fleet/{part}"));
+            let shared = (number < count / 2).then(|| "$share/workers/jobs/+".to_owned());
+            assert_eq!(subscribe(&mut raw, common.chain(shared)), 1);
+            raw
+        };
+        let mut fleet: Vec<Raw> = (0..count).map(open).collect();
+        run.weigh("connected");
+        let before = run.cluster.node(1).resident_bytes().unwrap();
+        for (number, raw) in fleet.iter_mut().enumerate().skip(count / 2) {
+            raw.publish_acked(&format!("jobs/{number}"), b"on", false).unwrap();
+        }
+        run.weigh("published");
+        let after = run.cluster.node(1).resident_bytes().unwrap();
+        assert!(after < 2 * before, "{}", run.line);
+        run.watch("leave", |_| drop(fleet));
+        run.end();
+    }
+}
