@@ -1,6 +1,6 @@
 //! A hash table in parts, for keys that hold a text.
 //!
-//! A table that grows hashes all its keys again. With a million texts, that stops the worker for most of its lease.
+//! A table that grows hashes all its keys again. With a million texts, that can cost the worker its lease.
 //! Owns: which part has a text. Invariants: the parts fill at different rates, so they do not grow at the same time.
 
 use crate::hash::MULTIPLIER;

@@ -1,7 +1,8 @@
 //! Recent answers of the routing table.
 //!
 //! Owns: [`RouteCache`] for each publisher, and [`LargeAnswers`] for the node.
-//! Invariants: no publisher keeps a large answer alive, or memory would grow as publishers times subscribers.
+//! Invariants: no publisher's cache keeps a large answer alive, or memory would grow as publishers times subscribers.
+//! A publish that awaits its commit can still hold one.
 //! Limits: `ROUTE_CACHE_TOPICS_MAX`, `OWN_ANSWER_RECEIVERS_MAX`, `LARGE_ANSWERS_RECEIVERS_MAX`.
 
 use std::collections::BTreeSet;

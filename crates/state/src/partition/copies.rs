@@ -12,7 +12,7 @@ use crate::ids::SessionId;
 use crate::partition::Partition;
 use crate::wire::Reader;
 
-/// A node needs about as long to index and announce a resumed subscription as to make so many copies.
+/// The estimated work of indexing and announcing a resumed subscription.
 const COPIES_PER_SUBSCRIPTION: u64 = 16;
 
 impl Partition {
