@@ -250,7 +250,7 @@ impl Routing {
     pub fn subscriptions_of(&self, conn: ConnId) -> Vec<OwnSubscription> {
         let own = |filter: &TopicFilter| {
             let found = if filter.is_shared() {
-                self.share_members.get(filter)?.iter().find(|member| member.conn == conn)?
+                self.share_members.member(filter, conn)?
             } else {
                 self.local.get(filter.as_str())?.get(conn)?
             };
@@ -289,6 +289,11 @@ impl Routing {
         partitions.extend(shares.iter().filter_map(|share| share.partition));
         partitions.sort_unstable();
         partitions.dedup();
+        let local = self.local_matches(topic);
+        Arc::new(RouteMatch { version: self.version, partitions, nodes, nodes_qos0, local, shares })
+    }
+
+    fn local_matches(&self, topic: &str) -> Vec<LocalMatch> {
         let mut found = Vec::new();
         self.local.match_topic(topic, |subscribers| {
             found.reserve(subscribers.len());
@@ -300,9 +305,7 @@ impl Routing {
         found.sort_unstable_by_key(|subscription| {
             (subscription.conn, subscription.identifier, subscription.qos)
         });
-        let local =
-            found.chunk_by(|left, right| left.conn == right.conn).filter_map(LocalMatch::combine).collect();
-        Arc::new(RouteMatch { version: self.version, partitions, nodes, nodes_qos0, local, shares })
+        found.chunk_by(|left, right| left.conn == right.conn).filter_map(LocalMatch::combine).collect()
     }
 
     /// Hands a message that no connection here publishes to all who receive it directly: see [`RouteMatch::hand_over`].
@@ -313,7 +316,7 @@ impl Routing {
         forwards: &mut Vec<(NodeId, PeerMessage)>,
     ) {
         let draw = Draw::nth(self.me.0, self.handed_over.fetch_add(1, Ordering::Relaxed));
-        self.matches(message.message.topic.as_str()).hand_over(message, draw, direct, forwards);
+        self.matches(message.message.topic.as_str()).hand_over(self, message, draw, direct, forwards);
     }
 
     /// Direct deliveries of a message that another node forwarded to this one, in order of the connections; how many are
@@ -325,7 +328,7 @@ impl Routing {
         out: &mut Vec<(ConnId, DirectDelivery)>,
     ) -> u64 {
         let before = out.len();
-        self.matches(message.message.topic.as_str()).deliver(message, out);
+        route_match::deliver(&self.local_matches(message.message.topic.as_str()), message, out);
         self.hold_off(from, before, out)
     }
 
@@ -416,7 +419,7 @@ impl Routing {
     /// each share group that has members here.
     pub fn own_deliveries(&self, message: &Arc<DirectMessage>, out: &mut Vec<(ConnId, DirectDelivery)>) {
         let found = self.matches(message.message.topic.as_str());
-        found.deliver(message, out);
+        route_match::deliver(&found.local, message, out);
         let draw = Draw::nth(self.me.0, self.handed_over.fetch_add(1, Ordering::Relaxed));
         let shares: Vec<TopicFilter> = found.shares.iter().map(|share| share.share.clone()).collect();
         self.local_share_deliveries(message, &shares, draw, out);

@@ -278,15 +278,15 @@ impl Client {
             self.publish_acknowledged(publish, topic, token, context, out, now);
         }
         self.publishing.send_unsent(context, out);
-        self.settle_pending(out);
+        self.settle_pending(context, out);
         while self.answer_next(context) {
-            self.settle_pending(out);
+            self.settle_pending(context, out);
         }
     }
 
     /// Hands over what all its partitions have, in order; the answers wait for the lease. A refusal promises nothing, but takes its turn, and
     /// nothing behind it is handed over before: the connection of a client of MQTT 3 ends with it.
-    fn settle_pending(&mut self, out: &mut ClientOutput) {
+    fn settle_pending(&mut self, context: &Context<'_>, out: &mut ClientOutput) {
         while let Some(first) = self.publishing.pending.front().filter(|first| first.outstanding == 0) {
             let may_be_refused =
                 first.rejected.is_some() || first.reason.is_failure() || first.token.is_repeated();
@@ -297,7 +297,7 @@ impl Client {
             let Pending { number, token, proof, rejected, direct, reason, needed, was_taken, words, .. } =
                 first;
             let rejected = rejected.or_else(|| self.refused_before(&token));
-            let handed_over = self.hand_over(direct.as_ref().filter(|_| rejected.is_none()), out);
+            let handed_over = self.hand_over(direct.as_ref().filter(|_| rejected.is_none()), context, out);
             let reason = match rejected.unwrap_or(reason) {
                 refusal if refusal.is_failure() && was_taken => ReasonCode::SUCCESS,
                 reason => reason,
@@ -360,7 +360,7 @@ impl Client {
             out.requests.push(ClientRequest::Publish { number, targets: vec![(group, command)] });
         }
         if route.has_direct(QoS::AtMostOnce) {
-            self.hand_over(Some(&(route, Arc::new(DirectMessage::new(message)))), out);
+            self.hand_over(Some(&(route, Arc::new(DirectMessage::new(message)))), context, out);
         }
     }
 
@@ -566,7 +566,7 @@ impl Client {
                     // A fenced node does not get here: see `holds_back`.
                     let direct =
                         route.has_direct(message.qos).then(|| (route, Arc::new(DirectMessage::new(message))));
-                    let ack = Ack::HandedOver(self.hand_over(direct.as_ref(), out));
+                    let ack = Ack::HandedOver(self.hand_over(direct.as_ref(), context, out));
                     return acknowledge(&mut self.connection, number, token, &ack, reason, None);
                 }
                 let outstanding = targets.len();
@@ -651,12 +651,13 @@ impl Client {
     fn hand_over(
         &mut self,
         direct: Option<&(Arc<RouteMatch>, Arc<DirectMessage>)>,
+        context: &Context<'_>,
         out: &mut ClientOutput,
     ) -> HandedOver {
         if let Some((route, message)) = direct {
             let draw = Draw::nth(self.client_hash, self.publishing.drawn);
             self.publishing.drawn += u64::from(!route.shares.is_empty());
-            route.hand_over(message, draw, &mut out.direct, &mut out.forwards);
+            route.hand_over(context.routing, message, draw, &mut out.direct, &mut out.forwards);
         }
         HandedOver(())
     }

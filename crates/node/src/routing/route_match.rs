@@ -8,7 +8,7 @@ use std::sync::Arc;
 use quorate_codec::QoS;
 use quorate_state::{ConnId, GroupId, Message, NodeId, PublishTarget};
 
-use super::{Draw, LocalSubscription, ShareMatch, retained_partition, shares};
+use super::{Draw, LocalSubscription, Routing, ShareMatch, retained_partition, shares};
 use crate::edge::{DirectDelivery, DirectMessage};
 use crate::peer::PeerMessage;
 
@@ -70,7 +70,7 @@ impl RouteMatch {
 
     /// The connections and share groups in it, which decide its size.
     pub(super) fn receivers(&self) -> usize {
-        self.local.len() + self.shares.iter().map(|share| 1 + share.members.len()).sum::<usize>()
+        self.local.len() + self.shares.len()
     }
 
     /// Whether there is no receiver at all of a message of QoS 1 or 2.
@@ -80,9 +80,10 @@ impl RouteMatch {
     }
 
     /// Hands a message to all who receive it directly: connections of this node, other nodes, and of each share group
-    /// the member that the draw chooses.
+    /// the present member that the draw chooses.
     pub fn hand_over(
         &self,
+        routing: &Routing,
         message: &Arc<DirectMessage>,
         draw: Draw,
         direct: &mut Vec<(ConnId, DirectDelivery)>,
@@ -90,22 +91,26 @@ impl RouteMatch {
     ) {
         let nodes = self.other_nodes(message.message.qos);
         forwards.extend(nodes.map(|node| (node, PeerMessage::Forward(Arc::clone(message)))));
-        self.deliver(message, direct);
-        shares::dispatch(&self.shares, message, draw, direct, forwards);
+        deliver(&self.local, message, direct);
+        shares::dispatch(&routing.share_members, &self.shares, message, draw, direct, forwards);
     }
+}
 
-    /// The direct deliveries of a message to connections of this node, in order of the connections; not those by shares.
-    pub(super) fn deliver(&self, message: &Arc<DirectMessage>, out: &mut Vec<(ConnId, DirectDelivery)>) {
-        for matched in &self.local {
-            let Some(granted) = matched.granted_to(message.message.publisher) else { continue };
-            let mut granted = granted;
-            if matched.durable && granted.qos.min(message.message.qos) != QoS::AtMostOnce {
-                // The session's partition delivers it, and knows nothing of what this adds.
-                let Some(further) = &granted.further else { continue };
-                granted = further;
-            }
-            out.push((matched.conn, granted.delivery(message)));
+/// The direct deliveries of a message to connections of this node, in order of the connections; not those by shares.
+pub(super) fn deliver(
+    local: &[LocalMatch],
+    message: &Arc<DirectMessage>,
+    out: &mut Vec<(ConnId, DirectDelivery)>,
+) {
+    for matched in local {
+        let Some(granted) = matched.granted_to(message.message.publisher) else { continue };
+        let mut granted = granted;
+        if matched.durable && granted.qos.min(message.message.qos) != QoS::AtMostOnce {
+            // The session's partition delivers it, and knows nothing of what this adds.
+            let Some(further) = &granted.further else { continue };
+            granted = further;
         }
+        out.push((matched.conn, granted.delivery(message)));
     }
 }
 
@@ -119,7 +124,7 @@ pub struct LocalMatch {
     /// Whether its session is durable.
     durable: bool,
     /// For messages of other clients.
-    pub(super) others: Granted,
+    others: Granted,
     /// For messages of the client itself.
     own: Own,
 }
@@ -127,7 +132,7 @@ pub struct LocalMatch {
 /// What overlapping subscriptions grant together: [MQTT-3.3.4-2] the highest QoS, [MQTT-3.3.4-4] all identifiers.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Granted {
-    pub(super) qos: QoS,
+    qos: QoS,
     retain_as_published: bool,
     identifiers: Vec<u32>,
     /// What the subscriptions of QoS 0 alone grant, when higher ones match too and it has identifiers. The partition
@@ -181,6 +186,11 @@ impl LocalMatch {
 }
 
 impl Granted {
+    pub(super) fn by(only: &LocalSubscription) -> Granted {
+        let LocalSubscription { qos, retain_as_published, identifier, .. } = *only;
+        Granted { qos, retain_as_published, identifiers: Vec::from_iter(identifier), further: None }
+    }
+
     fn of<'a>(subscriptions: impl Iterator<Item = &'a LocalSubscription> + Clone) -> Option<Granted> {
         let lowest = |subscription: &&LocalSubscription| subscription.qos == QoS::AtMostOnce;
         let mut all = Granted::sum(subscriptions.clone())?;

@@ -6,7 +6,7 @@
 //! Invariants: a group is known by its whole text, `$share/{name}/{filter}`, and matched by the filter in it; from
 //! memory each matching group gives a message to one member, on one node; a member of QoS 1 or 2 has messages of QoS 1
 //! and 2 from the partition alone, or it could have them twice while the group's route is new; groups come in the order
-//! of their texts.
+//! of their texts; a member is drawn from the table at hand-over, so no message costs a walk through its group.
 //! Limits: as for other routes and subscriptions. Spec: MQTT 5, 4.8.2. See: docs/decisions/0017-share-groups.md.
 
 use std::sync::Arc;
@@ -16,7 +16,8 @@ use quorate_state::command::RouteTarget;
 use quorate_state::topic_trie::TopicTrie;
 use quorate_state::{ConnId, GroupId, NodeId};
 
-use super::{LocalMatch, LocalSubscription};
+use super::LocalSubscription;
+use super::route_match::Granted;
 use crate::edge::{DirectDelivery, DirectMessage};
 use crate::limits::SHARES_PER_FORWARD_MAX;
 use crate::peer::PeerMessage;
@@ -76,7 +77,7 @@ impl<T> ByShare<T> {
         &mut groups.get_mut(at).expect("found or inserted at this place").1
     }
 
-    pub(super) fn get(&self, share: &TopicFilter) -> Option<&Vec<T>> {
+    fn get(&self, share: &TopicFilter) -> Option<&Vec<T>> {
         let groups = self.groups.get(plain(share))?;
         groups.get(search(groups, share).ok()?).map(|(_, stored)| stored)
     }
@@ -99,27 +100,50 @@ impl<T> ByShare<T> {
     }
 }
 
+/// The members of a group are in the order of [`rank`].
 impl ByShare<LocalSubscription> {
     /// Adds a member; returns the subscription that its connection had in this group.
     pub(super) fn join(&mut self, share: &TopicFilter, new: LocalSubscription) -> Option<LocalSubscription> {
         let members = self.entry(share);
-        match members.binary_search_by_key(&new.conn, |old| old.conn) {
-            Ok(at) => members.get_mut(at).map(|old| std::mem::replace(old, new)),
-            Err(at) => {
-                members.insert(at, new);
-                None
-            }
-        }
+        let old = place_of(members, new.conn).map(|at| members.remove(at));
+        members.insert(members.partition_point(|other| rank(other) < rank(&new)), new);
+        old
     }
 
     pub(super) fn leave(&mut self, share: &TopicFilter, conn: ConnId) -> Option<LocalSubscription> {
         let members = self.get_mut(share)?;
-        let left = members.remove(members.binary_search_by_key(&conn, |old| old.conn).ok()?);
+        let left = members.remove(place_of(members, conn)?);
         if members.is_empty() {
             self.remove(share);
         }
         Some(left)
     }
+
+    pub(super) fn member(&self, share: &TopicFilter, conn: ConnId) -> Option<&LocalSubscription> {
+        let members = self.get(share)?;
+        members.get(place_of(members, conn)?)
+    }
+
+    /// The members that may have a message of this QoS from memory.
+    fn candidates(&self, share: &TopicFilter, qos: QoS) -> &[LocalSubscription] {
+        let members = self.get(share).map_or(&[][..], Vec::as_slice);
+        members.split_at(members.partition_point(|member| is_from_memory(member.qos, qos))).0
+    }
+}
+
+/// Members of QoS 0 come first.
+fn rank(member: &LocalSubscription) -> (bool, ConnId) {
+    (member.qos != QoS::AtMostOnce, member.conn)
+}
+
+fn place_of(members: &[LocalSubscription], conn: ConnId) -> Option<usize> {
+    [false, true]
+        .into_iter()
+        .find_map(|is_higher| members.binary_search_by_key(&(is_higher, conn), rank).ok())
+}
+
+fn is_from_memory(granted: QoS, published: QoS) -> bool {
+    granted.min(published) == QoS::AtMostOnce
 }
 
 fn search<T>(groups: &[(TopicFilter, T)], share: &TopicFilter) -> Result<usize, usize> {
@@ -140,15 +164,13 @@ pub struct ShareMatch {
     pub partition: Option<GroupId>,
     /// Other nodes with members, ordered.
     nodes: Vec<NodeId>,
-    /// Members that are connections of this node: first those of QoS 0.
-    pub(super) members: Vec<LocalMatch>,
-    /// How many those are.
-    of_qos_0: usize,
+    /// The QoS of the first member on this node: 0 if any of them has that.
+    here: Option<QoS>,
 }
 
 /// Who receives a message from memory.
 enum Receiver<'a> {
-    Member(&'a LocalMatch),
+    Member(&'a LocalSubscription),
     /// One of the members of that node, to be chosen there.
     Node(NodeId, Draw),
 }
@@ -157,21 +179,12 @@ impl ShareMatch {
     /// Whether a message of this QoS goes to a member from memory, past any partition.
     #[must_use]
     pub fn is_direct(&self, qos: QoS) -> bool {
-        let anybody = !self.nodes.is_empty() || !self.candidates(qos).is_empty();
+        let anybody = !self.nodes.is_empty() || self.here.is_some_and(|granted| is_from_memory(granted, qos));
         anybody && (qos == QoS::AtMostOnce || self.partition.is_none())
     }
 
-    /// Members here that may have a message of this QoS from memory.
-    fn candidates(&self, qos: QoS) -> &[LocalMatch] {
-        match qos {
-            QoS::AtMostOnce => &self.members,
-            QoS::AtLeastOnce | QoS::ExactlyOnce => self.members.get(..self.of_qos_0).unwrap_or_default(),
-        }
-    }
-
     /// All nodes with members have the same chance: how many members another one has is not known here.
-    fn receiver(&self, qos: QoS, draw: Draw) -> Option<Receiver<'_>> {
-        let candidates = self.candidates(qos);
+    fn receiver<'a>(&self, candidates: &'a [LocalSubscription], draw: Draw) -> Option<Receiver<'a>> {
         let here = usize::from(!candidates.is_empty());
         let count = self.nodes.len() + here;
         if count == 0 {
@@ -185,7 +198,7 @@ impl ShareMatch {
     }
 }
 
-/// The groups that match `topic`, with their routes and local members.
+/// The groups that match `topic`, with their routes.
 pub(super) fn matches(
     routes: &ByShare<RouteTarget>,
     members: &ByShare<LocalSubscription>,
@@ -203,9 +216,7 @@ pub(super) fn matches(
                 RouteTarget::Node(node) if *node != me => Some(*node),
                 RouteTarget::Node(_) | RouteTarget::NodeQos0(_) | RouteTarget::Partition(_) => None,
             });
-            let nodes = nodes.collect();
-            let (share, members) = (share.clone(), Vec::new());
-            found.push(ShareMatch { share, partition, nodes, members, of_qos_0: 0 });
+            found.push(ShareMatch { share: share.clone(), partition, nodes: nodes.collect(), here: None });
         }
     });
     found.sort_unstable_by(|left, right| left.share.as_str().cmp(right.share.as_str()));
@@ -213,29 +224,26 @@ pub(super) fn matches(
         for (share, subscriptions) in groups {
             let at = found.binary_search_by(|known| known.share.as_str().cmp(share.as_str())).unwrap_or_else(
                 |at| {
-                    let (share, nodes, members) = (share.clone(), Vec::new(), Vec::new());
-                    found.insert(at, ShareMatch { share, partition: None, nodes, members, of_qos_0: 0 });
+                    let (share, nodes) = (share.clone(), Vec::new());
+                    found.insert(at, ShareMatch { share, partition: None, nodes, here: None });
                     at
                 },
             );
             let known = found.get_mut(at).expect("found or inserted at this place");
-            (known.members, known.of_qos_0) = local(subscriptions);
+            known.here = subscriptions.first().map(|member| member.qos);
         }
     });
     found
 }
 
-/// Each member by itself, for a member's other subscriptions have nothing to do with its share; and how many have QoS 0.
-fn local(subscriptions: &[LocalSubscription]) -> (Vec<LocalMatch>, usize) {
-    let is_lowest = |one: &LocalMatch| one.others.qos == QoS::AtMostOnce;
-    let mut members: Vec<LocalMatch> = subscriptions.chunks(1).filter_map(LocalMatch::combine).collect();
-    members.sort_by_key(|one| !is_lowest(one));
-    let of_qos_0 = members.partition_point(is_lowest);
-    (members, of_qos_0)
+/// A member's other subscriptions have nothing to do with its share.
+fn delivery(member: &LocalSubscription, message: &Arc<DirectMessage>) -> (ConnId, DirectDelivery) {
+    (member.conn, Granted::by(member).delivery(message))
 }
 
 /// Gives a message to one member of each of these groups that has it from memory.
 pub(super) fn dispatch(
+    members: &ByShare<LocalSubscription>,
     shares: &[ShareMatch],
     message: &Arc<DirectMessage>,
     draw: Draw,
@@ -245,8 +253,8 @@ pub(super) fn dispatch(
     let mut elsewhere: Vec<(NodeId, Draw, TopicFilter)> = Vec::new();
     let qos = message.message.qos;
     for share in shares.iter().filter(|share| share.is_direct(qos)) {
-        match share.receiver(qos, draw) {
-            Some(Receiver::Member(member)) => direct.push((member.conn, member.others.delivery(message))),
+        match share.receiver(members.candidates(&share.share, qos), draw) {
+            Some(Receiver::Member(member)) => direct.push(delivery(member, message)),
             Some(Receiver::Node(node, draw)) => elsewhere.push((node, draw, share.share.clone())),
             None => {}
         }
@@ -272,14 +280,7 @@ pub(super) fn deliver(
 ) {
     let qos = message.message.qos;
     for share in shares.iter().filter(|share| share.is_shared()) {
-        let subscriptions = members.get(share).map_or(&[][..], Vec::as_slice);
-        let fits = |one: &&LocalSubscription| qos == QoS::AtMostOnce || one.qos == QoS::AtMostOnce;
-        let count = subscriptions.iter().filter(fits).count();
         // The last member may have left while the message was underway: it is lost then, as any of QoS 0 may be.
-        let chosen = (count > 0).then(|| draw.pick(count).0);
-        let Some(member) = chosen.and_then(|at| subscriptions.iter().filter(fits).nth(at)) else { continue };
-        if let Some(member) = LocalMatch::combine(&[*member]) {
-            out.push((member.conn, member.others.delivery(message)));
-        }
+        out.extend(draw.choose(members.candidates(share, qos)).map(|member| delivery(member, message)));
     }
 }
