@@ -197,7 +197,7 @@ impl Node {
     }
 }
 
-/// `None` for the kinds that do not wait, and take their connection's earlier requests along.
+/// `None` for the end of a connection, which takes its earlier requests along: a will or a takeover may depend on it.
 fn bytes_in_line(request: &ClientRequest) -> Option<usize> {
     let content = match request {
         // Its commands share their bytes, except for the one that stores a retained message.
@@ -207,13 +207,20 @@ fn bytes_in_line(request: &ClientRequest) -> Option<usize> {
             let other = commands.find(|command| Some(*command) != first);
             size_of_val(&**targets) + first.into_iter().chain(other).map(|(_, bytes)| bytes).sum::<usize>()
         }
-        ClientRequest::Acknowledged { packet_ids } | ClientRequest::Received { packet_ids } => {
-            size_of_val(&**packet_ids)
-        }
+        ClientRequest::Acknowledged { packet_ids }
+        | ClientRequest::Received { packet_ids }
+        | ClientRequest::Declined { packet_ids } => size_of_val(&**packet_ids),
         ClientRequest::Connect(connect) => {
             size_of_val(&**connect) + connect.will.as_ref().map_or(0, |will| will.message.encoded_len())
         }
-        _ => return None,
+        ClientRequest::Subscribe { filters, .. } => {
+            filters.iter().map(|one| size_of_val(one) + one.filter.as_str().len()).sum()
+        }
+        ClientRequest::Unsubscribe { filters, .. } => {
+            filters.iter().map(|filter| size_of_val(filter) + filter.as_str().len()).sum()
+        }
+        ClientRequest::Closed { .. } | ClientRequest::SentAway => return None,
+        _ => request.bytes(),
     };
     Some(size_of::<Waiting>() + content)
 }

@@ -80,6 +80,29 @@ fn other_clients_of_the_node_do_not_wait_for_the_whole_burst() {
 }
 
 #[test]
+fn later_requests_of_a_publisher_do_not_put_its_whole_burst_before_other_clients() {
+    let (packet_id, wanted) = (PacketId::MIN, subscription("replies"));
+    for request in [
+        ClientRequest::Unsubscribe { packet_id, filters: vec![wanted.filter.clone()] },
+        ClientRequest::Subscribe { packet_id, filters: vec![wanted] },
+        ClientRequest::Release { packet_id },
+    ] {
+        let mut world = with_fleet();
+        burst(&mut world, 1, BURST, &PARTITIONS);
+        world.request(1, 1, request);
+        burst(&mut world, 2, 1, &PARTITIONS[..1]);
+        drain_until(&mut world, |world| world.applied(1, 2) == [1]);
+        assert!(world.applied(1, 1).iter().all(|number| *number <= 4), "{:?}", world.applied(1, 1));
+        world.until("the request's answer", |world| {
+            use ClientEvent::{Released, Subscribed, Unsubscribed};
+            let mut events = world.events(1, 1).iter();
+            events.any(|event| matches!(event, Released { .. } | Subscribed { .. } | Unsubscribed { .. }))
+        });
+        assert_applied_in_steps(&world, (BURST * 4 + 1) * COPIES);
+    }
+}
+
+#[test]
 fn publish_stays_behind_the_broadcasts_of_its_own_connection() {
     let mut world = with_fleet();
     burst(&mut world, 1, 9, &PARTITIONS);
