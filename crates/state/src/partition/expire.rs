@@ -11,6 +11,9 @@ use crate::limits::{EXPIRED_AT_ONCE_MAX, EXPIRY_WAIT_MS_MAX};
 use crate::partition::Partition;
 use crate::session::Session;
 
+/// Dropping so many messages is about as much work as ending a subscription.
+pub(super) const MESSAGES_PER_SUBSCRIPTION: u64 = 128;
+
 impl Partition {
     /// The session that ends next, and when. It waits while control is behind with this partition's routes, for each SUBSCRIBE
     /// would queue behind those that it withdraws.
@@ -29,7 +32,8 @@ impl Partition {
             && let Some((_, session)) = self.next_expiry().filter(|(at, _)| *at <= self.state.now)
         {
             if may_end_late(session) {
-                expired += 1 + session.subscriptions.len() as u64;
+                let messages = session.unsent_messages() + session.inflight.len() as u64;
+                expired += 1 + session.subscriptions.len() as u64 + messages / MESSAGES_PER_SUBSCRIPTION;
             }
             self.end_session(session.id, DropReason::SessionEnded, effects);
         }

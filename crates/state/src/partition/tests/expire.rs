@@ -3,6 +3,7 @@
 use super::*;
 use crate::command::Voucher;
 use crate::limits::{EXPIRED_AT_ONCE_MAX, EXPIRY_WAIT_MS_MAX};
+use crate::partition::expire::MESSAGES_PER_SUBSCRIPTION;
 
 const EXPIRY_S: u32 = 10;
 
@@ -46,6 +47,23 @@ fn sessions_with_common_filters_end_in_one_entry_after_another() {
         assert_eq!(left(&group), expected);
         group.wait_s(0);
     }
+}
+
+#[test]
+fn sessions_with_long_queues_end_in_more_entries() {
+    let (mut group, count) = (new(), EXPIRED_AT_ONCE_MAX / 2);
+    for number in 1..=count {
+        let held = connect_as(&mut group, number, Voucher::Nothing);
+        group.subscribe(held, &[wanted("all")]);
+        group.disconnect(held);
+    }
+    for _ in 0..2 * MESSAGES_PER_SUBSCRIPTION {
+        group.one(publish("all", "on"));
+    }
+    group.wait_s(u64::from(EXPIRY_S) + 1);
+    assert_eq!(left(&group), (count as usize / 2, true));
+    group.wait_s(0);
+    assert_eq!(left(&group), (0, false));
 }
 
 #[test]
