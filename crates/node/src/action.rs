@@ -10,8 +10,8 @@ use quorate_state::definitions::DefinitionsUpdate;
 use quorate_state::effect::DropReason;
 use quorate_state::resource::EventOutcome;
 use quorate_state::{
-    BackupId, ConnId, GroupId, Incarnation, LogIndex, MessagePosition, NodeId, SessionLimits, WillAuthor,
-    WillId,
+    BackupId, Changes, ConnId, GroupId, Incarnation, LogIndex, MessagePosition, NodeId, SessionLimits,
+    WillAuthor, WillId,
 };
 
 use crate::consensus::time::ClockOrigin;
@@ -101,8 +101,8 @@ pub enum Action {
         term: u64,
         /// Membership at that index, encoded by `raft::conf_state`.
         conf_state: Vec<u8>,
-        /// Changed records; `None` deletes.
-        changes: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+        /// Changed records.
+        changes: Changes,
         /// It is a group's part of this backup: keep a view of exactly this checkpoint, and what it refers to, until the
         /// backup has been read or given up.
         keep_for: Option<BackupId>,

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use quorate_state::field::Field;
 use quorate_state::site::{Location, Progress, Step};
 use quorate_state::{
-    Awaited, BatchView, CONTROL, ClusterConfig, Control, DecodeError, Effect, GroupId, LogIndex, OutboxItem,
-    Partition, PartitionConfig, Reply, StreamId, StreamSeq, Timestamp,
+    Awaited, BatchView, CONTROL, Changes, ClusterConfig, Control, DecodeError, Effect, GroupId, LogIndex,
+    OutboxItem, Partition, PartitionConfig, Reply, StreamId, StreamSeq, Timestamp,
 };
 
 /// Control or a partition.
@@ -175,7 +175,7 @@ impl Machine {
     }
 
     /// Records changed since the last call.
-    pub fn changes(&mut self) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
+    pub fn changes(&mut self) -> Changes {
         both!(self, machine => machine.changes())
     }
 

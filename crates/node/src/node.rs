@@ -475,10 +475,7 @@ impl Node {
         for group in self.groups.values_mut().filter(|group| group.checkpoint_due()) {
             let action = group.take_checkpoint();
             if let Some(Action::Checkpoint { changes, .. }) = &action {
-                bytes += changes
-                    .iter()
-                    .map(|(key, value)| key.len() + value.as_ref().map_or(0, Vec::len))
-                    .sum::<usize>();
+                bytes += changes.bytes();
             }
             self.actions.extend(action);
             if bytes >= limits::CHECKPOINT_BYTES_PER_TICK_MAX {

@@ -72,6 +72,14 @@ pub(crate) fn queue_bound(config: &PartitionConfig, session: &Session) -> (u64, 
     (flow.backlog.messages_max.unwrap_or(config.queue_messages_max), overflow)
 }
 
+/// Whether [`Delivery::has_room`] is sure to say yes, and to change nothing.
+pub(crate) fn is_below_quotas(config: &PartitionConfig, session: &Session, bytes: u32) -> bool {
+    session.flow.is_none()
+        && session.deferred.is_none()
+        && session.queue.len() < config.queue_messages_max
+        && session.queue.bytes() + u64::from(bytes) <= config.queue_bytes_max
+}
+
 impl Delivery<'_> {
     /// How many messages may be unacknowledged on the present connection [MQTT-3.3.4-9].
     fn window(&self, session: &Session) -> usize {

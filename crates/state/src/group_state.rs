@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
+use crate::changes::Changes;
 use crate::command::{BackupStep, Command, LeaderCommand};
 use crate::effect::{Effect, Reply};
 use crate::entry::{BatchView, Item, SegmentView};
@@ -16,7 +17,7 @@ use crate::ids::{
     BackupId, GroupId, Incarnation, LogIndex, MessageRef, NodeId, StreamId, StreamSeq, Timestamp,
 };
 use crate::outbox::{OutboxChange, OutboxItem, Outboxes};
-use crate::record::{Changes, Key, KeyReader, RestoreError, kind};
+use crate::record::{Key, KeyReader, RestoreError, kind};
 use crate::site::trail::Trail;
 use crate::site::{Location, Mode, Takeover};
 use crate::stream::{Streams, Take};

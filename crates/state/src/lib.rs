@@ -29,6 +29,7 @@ pub mod site;
 pub mod small_map;
 pub mod topic_trie;
 
+mod changes;
 mod deferred;
 mod delivery;
 mod dirty_keys;
@@ -63,6 +64,7 @@ mod testing;
 mod will;
 mod wire;
 
+pub use changes::Changes;
 pub use command::{
     Batch, Command, Identity, LeaderCommand, Message, PublishTarget, Segment, ShareMember, Voucher, Will,
     WillAuthor,

@@ -6,6 +6,9 @@
 /// its end costs one block (12 KiB), not the backlog.
 pub const QUEUE_BLOCK_MESSAGES: u64 = 512;
 
+/// Queued messages per allocation. With its reference counts, a chunk then fills the allocator's class of 768 bytes.
+pub const QUEUE_CHUNK_MESSAGES: usize = 31;
+
 /// Live messages that a session defers behind retained ones. With one more, all of them enter the queue. They are part of one
 /// checkpoint record: 460 kB at most.
 pub const DEFERRED_MESSAGES_MAX: u64 = 20_000;
@@ -158,7 +161,7 @@ pub const PREFETCH_MAX: u16 = 32;
 /// Filters from which a session keeps the list that its last CONNECT got. The list takes each filter's bytes and 12 more.
 pub const KEPT_LIST_FILTERS_MIN: usize = 128;
 
-/// Expired sessions and their subscriptions after which an entry ends no further one: about a millisecond of the worker. None ends
+/// Expired sessions, their subscriptions and batches of their messages after which an entry ends no further one: about a millisecond of the worker. None ends
 /// while control has yet to apply as many commands of the partition.
 pub const EXPIRED_AT_ONCE_MAX: u64 = 256;
 

@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 
+use crate::changes::Changes;
 use crate::control::Control;
 use crate::effect::{Effect, Reply};
 use crate::group_state::apply_entry;
@@ -35,7 +36,7 @@ pub trait Machine {
     /// Groups that have not applied all that is for them.
     fn outbox_destinations(&self) -> impl Iterator<Item = GroupId>;
     /// Records that changed since the last call: key, and content or `None` for deletion.
-    fn changes(&mut self) -> Vec<(Vec<u8>, Option<Vec<u8>>)>;
+    fn changes(&mut self) -> Changes;
     /// All records, in byte order of their keys.
     fn records(&self) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)>;
     /// Equal for equal states. Reads the whole state.
@@ -187,7 +188,7 @@ macro_rules! machine {
                 self.outbox_destinations()
             }
 
-            fn changes(&mut self) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
+            fn changes(&mut self) -> Changes {
                 self.changes()
             }
 

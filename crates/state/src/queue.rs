@@ -2,10 +2,9 @@
 //!
 //! Owns: the order of the references, their number and bytes, and which blocks of them a checkpoint must write.
 //! Does not: hold bodies, apply quotas or know about expiry.
-//! Invariants: positions only grow; an empty queue has no blocks; every block but the last is filled to its end.
-//! Limits: QUEUE_BLOCK_MESSAGES per block; 24 bytes per reference: five million take 120 MB.
+//! Invariants: positions only grow; an empty queue keeps no chunks.
+//! Limits: QUEUE_BLOCK_MESSAGES per block; about 25 bytes per reference: five million take 126 MB.
 
-use std::collections::VecDeque;
 use std::ops::Range;
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -15,6 +14,9 @@ use crate::expiry::Expires;
 use crate::ids::{LogIndex, MessageRef};
 use crate::limits::QUEUE_BLOCK_MESSAGES;
 use crate::wire::{DecodeError, Reader, put_count, qos_bits, qos_of_bits};
+use chunks::Chunks;
+
+mod chunks;
 
 /// One message for one session.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -35,6 +37,8 @@ const FLAG_SHARED: u8 = 0b10_0000;
 const FLAG_ORIGIN: u8 = 0b100_0000;
 
 impl Queued {
+    const ENCODED_BYTES: usize = 23;
+
     pub(crate) fn new(
         message: MessageRef,
         qos: QoS,
@@ -103,12 +107,16 @@ impl Queued {
     }
 
     pub(crate) fn encode(&self, out: &mut BytesMut) {
-        out.put_u64_le(self.message.index.0);
-        out.put_u32_le(self.message.offset);
-        out.put_u32_le(self.message.bytes);
-        out.put_u32_le(self.expires.0);
-        out.put_u16_le(self.identifiers);
-        out.put_u8(self.flags);
+        // One append is much cheaper than six.
+        let mut bytes = [0; Self::ENCODED_BYTES];
+        let mut fields = bytes.as_mut_slice();
+        fields.put_u64_le(self.message.index.0);
+        fields.put_u32_le(self.message.offset);
+        fields.put_u32_le(self.message.bytes);
+        fields.put_u32_le(self.expires.0);
+        fields.put_u16_le(self.identifiers);
+        fields.put_u8(self.flags);
+        out.extend_from_slice(&bytes);
     }
 
     pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
@@ -125,11 +133,31 @@ impl Queued {
     }
 }
 
+/// The part of a queue that one record holds, as it was at one moment.
+#[derive(Debug)]
+pub(crate) struct Block {
+    first: u64,
+    messages: Chunks,
+}
+
+impl Block {
+    pub(crate) fn encoded_len(&self) -> usize {
+        size_of::<u64>() + size_of::<u32>() + self.messages.len() * Queued::ENCODED_BYTES
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut out = BytesMut::with_capacity(self.encoded_len());
+        out.put_u64_le(self.first);
+        put_count(&mut out, self.messages.len());
+        self.messages.iter().for_each(|queued| queued.encode(&mut out));
+        out.into()
+    }
+}
+
 /// References in order, with a position each.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Queue {
-    /// The first block lacks what was taken from its front.
-    blocks: VecDeque<VecDeque<Queued>>,
+    messages: Chunks,
     head: u64,
     tail: u64,
     bytes: u64,
@@ -148,7 +176,7 @@ impl PartialEq for Queue {
 
 impl Vacant for Queue {
     fn vacant<'a>() -> &'a Self {
-        const { &Self { blocks: VecDeque::new(), head: 0, tail: 0, bytes: 0, stored: 0..0, stored_to: 0 } }
+        const { &Self { messages: Chunks::EMPTY, head: 0, tail: 0, bytes: 0, stored: 0..0, stored_to: 0 } }
     }
 
     fn is_vacant(&self) -> bool {
@@ -176,72 +204,56 @@ impl Queue {
     }
 
     pub(crate) fn front(&self) -> Option<&Queued> {
-        self.blocks.front().and_then(VecDeque::front)
+        self.messages.front()
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Queued> {
-        self.blocks.iter().flatten()
+        self.messages.iter()
     }
 
     pub(crate) fn push(&mut self, queued: Queued) {
-        if self.tail.is_multiple_of(QUEUE_BLOCK_MESSAGES) {
-            self.blocks.push_back(VecDeque::new());
-        }
-        self.blocks.back_mut().expect("a position inside a block has its block").push_back(queued);
+        self.messages.push(queued);
         self.tail += 1;
         self.bytes += u64::from(queued.message.bytes);
     }
 
     pub(crate) fn pop(&mut self) -> Option<Queued> {
-        let block = self.blocks.front_mut()?;
-        let queued = block.pop_front()?;
+        let queued = self.messages.pop()?;
         self.head += 1;
         self.bytes -= u64::from(queued.message.bytes);
         if self.head == self.tail {
-            // The next message begins a new block, so that a drained session keeps no memory.
-            self.blocks = VecDeque::new();
+            self.messages = Chunks::EMPTY;
+            // The next message begins a new block.
             self.tail = self.tail.next_multiple_of(QUEUE_BLOCK_MESSAGES);
             self.head = self.tail;
-        } else if self.head.is_multiple_of(QUEUE_BLOCK_MESSAGES) {
-            self.blocks.pop_front();
         }
         Some(queued)
     }
 
     /// All blocks, as records: block number and content.
     pub(crate) fn records(&self) -> impl Iterator<Item = (u64, Vec<u8>)> {
-        let first = self.head / QUEUE_BLOCK_MESSAGES;
-        (first..).zip(&self.blocks).map(|(number, block)| (number, self.record(number, block)))
+        self.blocks_from(self.head).map(|(number, block)| (number, block.encode()))
     }
 
-    fn record(&self, number: u64, block: &VecDeque<Queued>) -> Vec<u8> {
-        let first = self.head.max(number * QUEUE_BLOCK_MESSAGES);
-        let mut out = BytesMut::with_capacity(12 + block.len() * 27);
-        out.put_u64_le(first);
-        put_count(&mut out, block.len());
-        for queued in block {
-            queued.encode(&mut out);
-        }
-        out.into()
+    /// The blocks that have this position or later ones, with their numbers.
+    fn blocks_from(&self, position: u64) -> impl Iterator<Item = (u64, Block)> {
+        let place = |position: u64| usize::try_from(position - self.head).expect("the queue is in memory");
+        block_numbers(&(position..self.tail)).map(move |number| {
+            let first = self.head.max(number * QUEUE_BLOCK_MESSAGES);
+            let end = self.tail.min((number + 1) * QUEUE_BLOCK_MESSAGES);
+            (number, Block { first, messages: self.messages.slice(place(first)..place(end)) })
+        })
     }
 
     /// Calls `put` for the blocks whose record must be written (content) or deleted (`None`), and notes that it was.
-    pub(crate) fn changes(&mut self, mut put: impl FnMut(u64, Option<Vec<u8>>)) {
-        let live = if self.is_empty() {
-            self.stored.end..self.stored.end
-        } else {
-            self.head / QUEUE_BLOCK_MESSAGES..self.tail.div_ceil(QUEUE_BLOCK_MESSAGES)
-        };
+    pub(crate) fn changes(&mut self, mut put: impl FnMut(u64, Option<Block>)) {
+        let live =
+            if self.is_empty() { self.stored.end..self.stored.end } else { block_numbers(&self.positions()) };
         for number in self.stored.start..self.stored.end.min(live.start) {
             put(number, None);
         }
-        let from = self.stored_to.max(self.head);
-        if from < self.tail {
-            let first = self.head / QUEUE_BLOCK_MESSAGES;
-            let skip = usize::try_from(from / QUEUE_BLOCK_MESSAGES - first).unwrap_or(usize::MAX);
-            for (number, block) in (first..).zip(&self.blocks).skip(skip) {
-                put(number, Some(self.record(number, block)));
-            }
+        for (number, block) in self.blocks_from(self.stored_to.max(self.head)) {
+            put(number, Some(block));
         }
         self.stored = live;
         self.stored_to = self.tail;
@@ -254,8 +266,7 @@ impl Queue {
 
     /// A queue whose blocks are still to be given, by [`Self::restore_block`] in ascending order.
     pub(crate) fn restored(positions: Range<u64>) -> Self {
-        let blocks = positions.start / QUEUE_BLOCK_MESSAGES..positions.end.div_ceil(QUEUE_BLOCK_MESSAGES);
-        let stored = if positions.is_empty() { 0..0 } else { blocks };
+        let stored = block_numbers(&positions);
         let Range { start, end } = positions;
         Self { head: start, tail: end, stored_to: end, stored, ..Self::default() }
     }
@@ -265,39 +276,37 @@ impl Queue {
         let mut reader = Reader::new(content);
         let first = reader.u64()?;
         let count = u64::from(reader.u32()?);
-        let mut block = VecDeque::new();
         for position in first..first.saturating_add(count) {
             let queued = Queued::decode(&mut reader)?;
-            if (self.head..self.tail).contains(&position) {
+            // Nothing fits after a gap, so the queue is then not whole.
+            if position < self.tail && position == self.head + self.messages.len() as u64 {
                 self.bytes += u64::from(queued.message.bytes);
-                block.push_back(queued);
+                self.messages.push(queued);
             }
-        }
-        if !block.is_empty() {
-            self.blocks.push_back(block);
         }
         reader.done()
     }
 
     /// Whether all positions are there: false after a restore with missing blocks.
     pub(crate) fn is_whole(&self) -> bool {
-        let first = self.head / QUEUE_BLOCK_MESSAGES;
-        let filled = (first..).zip(&self.blocks).all(|(number, block)| {
-            let from = self.head.max(number * QUEUE_BLOCK_MESSAGES);
-            let to = self.tail.min((number + 1) * QUEUE_BLOCK_MESSAGES);
-            block.len() as u64 == to.saturating_sub(from)
-        });
-        filled && self.iter().count() as u64 == self.len()
+        self.messages.len() as u64 == self.len()
     }
+}
+
+fn block_numbers(positions: &Range<u64>) -> Range<u64> {
+    if positions.is_empty() {
+        return 0..0;
+    }
+    positions.start / QUEUE_BLOCK_MESSAGES..positions.end.div_ceil(QUEUE_BLOCK_MESSAGES)
 }
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
+    use std::collections::{BTreeMap, VecDeque};
 
     use super::*;
 
-    fn message(number: u64) -> Queued {
+    pub(super) fn message(number: u64) -> Queued {
         let message = MessageRef { index: LogIndex(number), offset: 7, bytes: 10 };
         Queued::new(message, QoS::AtLeastOnce, number.is_multiple_of(2), Expires(9), 3)
     }
@@ -336,7 +345,7 @@ mod tests {
             if round % 3 == 0 {
                 queue.changes(|number, content| {
                     match content {
-                        Some(content) => store.insert(number, content),
+                        Some(block) => store.insert(number, block.encode()),
                         None => store.remove(&number),
                     };
                 });
@@ -363,6 +372,22 @@ mod tests {
         queue.changes(|_, content| written += usize::from(content.is_some()));
         assert_eq!(written, 1);
         queue.changes(|_, _| panic!("nothing changed"));
+    }
+
+    #[test]
+    fn blocks_that_are_encoded_later_are_those_of_their_checkpoint() {
+        let (mut queue, mut changes) = (Queue::default(), crate::Changes::default());
+        (0..1_100).for_each(|number| queue.push(message(number)));
+        queue.pop();
+        let expected: Vec<_> =
+            queue.records().map(|(number, content)| (vec![number as u8], Some(content))).collect();
+        queue.changes(|number, block| changes.push_block(vec![number as u8], block));
+        for number in 1_100..3_000 {
+            queue.push(message(number));
+            queue.pop();
+        }
+        assert_eq!(changes.bytes(), 3 * (1 + 12) + 1_099 * 23);
+        assert_eq!(changes.encode(), expected);
     }
 
     #[test]

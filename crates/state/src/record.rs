@@ -5,8 +5,6 @@
 //! the records of a state depend on the state only, not on earlier checkpoints.
 //! The version is in the META record. See: docs/formats/checkpoint.md.
 
-use std::collections::BTreeSet;
-
 use bytes::{BufMut, BytesMut};
 use thiserror::Error;
 
@@ -15,9 +13,6 @@ use crate::wire::DecodeError;
 
 /// Version of the record formats that this program writes.
 pub(crate) const RECORD_VERSION: u8 = 1;
-
-/// Changed records: key, and content or `None` for deletion.
-pub(crate) type Changes = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 
 /// First byte of a key. Integers in keys are big-endian, so that byte order is numeric order.
 pub(crate) mod kind {
@@ -115,19 +110,6 @@ pub(crate) mod kind {
     pub(crate) const TAKEN: u8 = 54;
     /// Session, resource: how far the events of a resource have come at a publisher.
     pub(crate) const RESOURCE: u8 = 55;
-}
-
-/// The changes that replace a checkpoint which may have these keys with these records.
-pub(crate) fn rewritten(
-    mut keys: BTreeSet<Vec<u8>>,
-    records: impl Iterator<Item = (Vec<u8>, Vec<u8>)>,
-) -> Changes {
-    let mut changes: Changes = records.map(|(key, content)| (key, Some(content))).collect();
-    for (key, _) in &changes {
-        keys.remove(key);
-    }
-    changes.extend(keys.into_iter().map(|key| (key, None)));
-    changes
 }
 
 /// Builds a key.

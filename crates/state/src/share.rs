@@ -11,10 +11,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_codec::{QoS, TopicFilter};
 
+use crate::changes::Changes;
 use crate::command::ShareMember;
 use crate::ids::{GroupId, MessageRef, SessionId, ShareId, ShareVersion, StreamSeq};
 use crate::queue::{Queue, Queued};
-use crate::record::{Changes, Key, KeyReader, RestoreError, kind};
+use crate::record::{Key, KeyReader, RestoreError, kind};
 use crate::topic_trie::TopicTrie;
 use crate::wire::{DecodeError, Reader, put_count, put_optional_u32, put_text, qos_bits};
 
@@ -305,7 +306,7 @@ impl Share {
         if std::mem::take(&mut self.dirty_returned) {
             changes.push((share_key(kind::SHARE_RETURNED, id), self.returned_record()));
         }
-        self.queue.changes(|number, content| changes.push((block_key(id, number), content)));
+        self.queue.changes(|number, block| changes.push_block(block_key(id, number), block));
     }
 
     /// Keys of what the checkpoint has of it, when it is over.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::{Bytes, BytesMut};
 use quorate_codec::{PacketId, QoS, RetainHandling, SubscriptionOptions, Text, TopicFilter, TopicName};
 
+use crate::changes::Changes;
 use crate::command::{Command, LeaderCommand, Message, NodeRecord, SessionExpiry, SubscribeFilter};
 use crate::config::PartitionConfig;
 use crate::effect::{Deliver, DropReason, Effect, Reply};
@@ -336,8 +337,8 @@ impl Random {
 /// Records as a store keeps them.
 pub(crate) type Store = BTreeMap<Vec<u8>, Vec<u8>>;
 
-pub(crate) fn write_changes(store: &mut Store, changes: Vec<(Vec<u8>, Option<Vec<u8>>)>) {
-    for (key, content) in changes {
+pub(crate) fn write_changes(store: &mut Store, changes: Changes) {
+    for (key, content) in changes.encode() {
         match content {
             Some(content) => store.insert(key, content),
             None => store.remove(&key),

@@ -332,7 +332,7 @@ impl World {
                 Action::Note(Note::NodeUp(node, incarnation)) => self.up.push((id, node, incarnation)),
                 Action::Checkpoint { group, index, changes, .. } => {
                     let records = member.checkpoints.entry(group).or_default();
-                    for (key, value) in changes {
+                    for (key, value) in changes.encode() {
                         match value {
                             Some(value) => records.insert(key, value),
                             None => records.remove(&key),

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
 use quorate_node::Event;
-use quorate_state::{BackupId, GroupId, Incarnation, LogIndex, NodeId};
+use quorate_state::{BackupId, Changes, GroupId, Incarnation, LogIndex, NodeId};
 use quorate_storage::{AppliedMark, Bodies, CheckpointStore, Disk, Identity};
 
 use crate::disk::backup::views::BackupViews;
@@ -36,7 +36,7 @@ pub enum CheckpointJob {
         /// Membership.
         conf_state: Vec<u8>,
         /// Changed records.
-        changes: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+        changes: Changes,
         /// Keep a view of it for this backup.
         keep_for: Option<BackupId>,
     },
@@ -122,7 +122,7 @@ impl CheckpointWriter {
                     // The index store cannot go on after a write that found no room.
                     self.reserve.wait_for(room_of(&changes))?;
                     let mark = AppliedMark { index: index.0, term, conf_state };
-                    let result = self.checkpoints.write(group.0, &mark, changes);
+                    let result = self.checkpoints.write(group.0, &mark, changes.encode());
                     result.unwrap_or_else(|error| fail(&error));
                     self.metrics.checkpoints.add(1);
                     if let Some(backup) = keep_for {
@@ -222,9 +222,8 @@ impl CheckpointWriter {
 }
 
 /// Bytes that a checkpoint may take: its journal, and the same again when that is flushed.
-fn room_of(changes: &[(Vec<u8>, Option<Vec<u8>>)]) -> u64 {
-    let bytes = changes.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, Vec::len));
-    u64::try_from(bytes.sum::<usize>()).unwrap_or(u64::MAX).saturating_mul(2)
+fn room_of(changes: &Changes) -> u64 {
+    u64::try_from(changes.bytes()).unwrap_or(u64::MAX).saturating_mul(2)
 }
 
 #[cfg(test)]
@@ -282,7 +281,8 @@ mod tests {
         let used = u64::MAX - shared.usage().unwrap().available_bytes;
         disk.limit_capacity(Some(used + DISK_KEPT_BYTES + (room_mib << 20)));
         let (sender, jobs) = sync_channel(1);
-        let changes = vec![(vec![1], Some(vec![7; MIB]))];
+        let mut changes = Changes::default();
+        changes.extend([(vec![1], Some(vec![7; MIB]))]);
         let (group, index, conf_state) = (GroupId(1), LogIndex(5), Vec::new());
         let checkpoint =
             CheckpointJob::Checkpoint { group, index, term: 1, conf_state, changes, keep_for: None };

@@ -302,7 +302,7 @@ impl Sites {
                     let stored = groups.entry(group).or_default();
                     (stored.checkpoint, stored.conf_state) =
                         (Position { index: index.0, term }, conf_state.into());
-                    for (key, content) in changes {
+                    for (key, content) in changes.encode() {
                         match content {
                             Some(content) => stored.records.insert(key.into(), content.into()),
                             None => stored.records.remove(&Bytes::from(key)),

@@ -16,7 +16,7 @@ use quorate_node::edge::{ClientEvent, ClientRequest};
 use quorate_node::peer::PeerMessage;
 use quorate_node::routing::HAND_OVERS;
 use quorate_node::{Action, Event as NodeEvent};
-use quorate_state::{BackupId, Batch, Command, ConnId, GroupId, Incarnation, LogIndex, NodeId};
+use quorate_state::{BackupId, Batch, Changes, Command, ConnId, GroupId, Incarnation, LogIndex, NodeId};
 use quorate_storage::carry::CarryError;
 use quorate_storage::checkpoint::memory::MemoryCheckpoints;
 use quorate_storage::snapshot::{Chunk, Content};
@@ -61,7 +61,7 @@ pub(super) enum KeeperJob {
     Checkpoint {
         group: GroupId,
         mark: AppliedMark,
-        changes: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+        changes: Changes,
         keep_for: Option<BackupId>,
     },
     /// The action that asked for it.
@@ -281,7 +281,6 @@ impl World {
             }
             Action::Checkpoint { group, index, term, conf_state, changes, keep_for } => {
                 let mark = AppliedMark { index: index.0, term, conf_state };
-                let changes = self.mutilate_checkpoint(changes);
                 process.keeper_jobs.push_back(KeeperJob::Checkpoint { group, mark, changes, keep_for });
             }
             send @ Action::SendSnapshot { .. } => {
@@ -574,6 +573,7 @@ impl World {
         match job {
             KeeperJob::Checkpoint { group, mark, changes, keep_for } => {
                 let index = LogIndex(mark.index);
+                let changes = self.mutilate_checkpoint(changes.encode());
                 checkpoints.write(group.0, &mark, changes).map_err(failed)?;
                 if let Some(backup) = keep_for {
                     let mut view = checkpoints.view(group.0).map_err(failed)?.expect("it was written");

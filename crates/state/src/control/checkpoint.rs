@@ -5,6 +5,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_codec::{Text, TopicFilter};
 
+use crate::changes::Changes;
 use crate::command::AdvertisedListener;
 use crate::config::SessionLimits;
 use crate::control::LEVEL;
@@ -17,13 +18,13 @@ use crate::encode::{
 use crate::group_state::put_meta_head;
 use crate::hash::records_hash;
 use crate::ids::{CONTROL, GroupId, LogIndex, NodeId, Timestamp};
-use crate::record::{Changes, Key, KeyReader, RECORD_VERSION, RestoreError, kind, rewritten};
+use crate::record::{Key, KeyReader, RECORD_VERSION, RestoreError, kind};
 use crate::wire::{DecodeError, Reader, put_count, put_text};
 
 impl Control {
     /// Records that changed since the last call, or since the restore: key, and content or `None` for deletion.
     pub fn changes(&mut self) -> Changes {
-        let mut changes = Changes::new();
+        let mut changes = Changes::default();
         if self.state.moved {
             changes.push((meta_key(), Some(self.meta())));
         }
@@ -61,7 +62,7 @@ impl Control {
             changes.extend(self.site_records());
         }
         match self.state.replaced.take() {
-            Some(keys) => rewritten(keys, self.records()),
+            Some(keys) => Changes::rewritten(keys, self.records()),
             None => changes,
         }
     }

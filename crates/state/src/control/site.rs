@@ -208,7 +208,7 @@ impl Control {
     }
 
     fn checkpoint_keys(&mut self) -> BTreeSet<Vec<u8>> {
-        self.changes().into_iter().map(|(key, _)| key).chain(self.records().map(|(key, _)| key)).collect()
+        self.changes().into_keys().chain(self.records().map(|(key, _)| key)).collect()
     }
 }
 

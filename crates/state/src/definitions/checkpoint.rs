@@ -6,8 +6,9 @@ use bytes::{Bytes, BytesMut};
 use quorate_codec::Text;
 
 use super::{ChangeRecord, DefinitionKey, Definitions, Revision, own_record};
+use crate::changes::Changes;
 use crate::encode::definitions::{change_record, put_change_record};
-use crate::record::{Changes, Key, KeyReader, RestoreError, kind};
+use crate::record::{Key, KeyReader, RestoreError, kind};
 use crate::wire::Reader;
 
 /// Between kind and name. No text contains it, and it sorts first, so keys sort as [`DefinitionKey`] does.

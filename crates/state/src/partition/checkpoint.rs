@@ -6,6 +6,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_codec::{Text, TopicFilter};
 
+use crate::changes::Changes;
 use crate::config::PartitionConfig;
 use crate::deferred::Deferred;
 use crate::drops::Drops;
@@ -19,7 +20,7 @@ use crate::inflight::Inflight;
 use crate::joined_shares::JoinedShares;
 use crate::partition::{NO_ROUTE, Partition};
 use crate::queue::Queue;
-use crate::record::{Changes, Key, KeyReader, RECORD_VERSION, RestoreError, kind, rewritten};
+use crate::record::{Key, KeyReader, RECORD_VERSION, RestoreError, kind};
 use crate::resource::Mark;
 use crate::session::{Session, dirty};
 use crate::session_subscriptions::Subscription;
@@ -31,7 +32,7 @@ use crate::wire::{DecodeError, Reader, options_byte, put_optional_u32};
 impl Partition {
     /// Records that changed since the last call, or since the restore: key, and content or `None` for deletion.
     pub fn changes(&mut self) -> Changes {
-        let mut changes = Changes::new();
+        let mut changes = Changes::default();
         if self.state.moved {
             changes.push((meta_key(), Some(self.meta())));
         }
@@ -66,7 +67,7 @@ impl Partition {
         self.shares.changes(&mut changes);
         changes.extend(self.taken.changes().map(|(block, content)| (taken_key(block), content)));
         match self.state.replaced.take() {
-            Some(keys) => rewritten(keys, self.records()),
+            Some(keys) => Changes::rewritten(keys, self.records()),
             None => changes,
         }
     }
@@ -424,7 +425,7 @@ fn session_changes(session: &mut Session, changes: &mut Changes) {
         }
     }
     if what & dirty::QUEUE != 0 {
-        session.queue.changes(|number, content| changes.push((block_key(id, number), content)));
+        session.queue.changes(|number, block| changes.push_block(block_key(id, number), block));
         session.queue.release_buffer();
     }
 }

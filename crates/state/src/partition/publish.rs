@@ -8,7 +8,7 @@
 use quorate_codec::QoS;
 
 use crate::config::Overflow;
-use crate::delivery::{QUOTA_REFUSAL, dropped};
+use crate::delivery::{QUOTA_REFUSAL, dropped, is_below_quotas};
 use crate::effect::{DropReason, Effect, Reply};
 use crate::encode::MessageView;
 use crate::expiry::Expires;
@@ -103,6 +103,15 @@ impl Partition {
     ) -> bool {
         let all_refuse = self.config.overflow == Overflow::RejectPublisher;
         if !all_refuse && self.flows.is_empty() {
+            return true;
+        }
+        // A loop that only reads lets the processor fetch many sessions at once, and they are then in its cache for the copies.
+        let is_plain = |one: &Matched| {
+            self.sessions
+                .get(one.session)
+                .is_some_and(|session| is_below_quotas(&self.config, session, reference.bytes))
+        };
+        if matched.iter().all(is_plain) {
             return true;
         }
         matched.chunk_by(|left, right| left.session == right.session).all(|copies| {

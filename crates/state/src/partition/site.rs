@@ -72,7 +72,7 @@ impl Partition {
     }
 
     fn replace_with(&mut self, mut other: Partition) {
-        let keys = self.changes().into_iter().map(|(key, _)| key).chain(self.records().map(|(key, _)| key));
+        let keys = self.changes().into_keys().chain(self.records().map(|(key, _)| key));
         (other.state.applied, other.state.replaced) = (self.state.applied, Some(keys.collect()));
         *self = other;
     }

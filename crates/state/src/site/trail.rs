@@ -8,9 +8,10 @@ use bytes::Bytes;
 use super::fill::Arrived;
 use super::places::{Location, Places, Run};
 use super::{Mode, Progress, Reign};
+use crate::changes::Changes;
 use crate::field::Field;
 use crate::ids::{FillId, LogIndex, Timestamp};
-use crate::record::{Changes, Key, KeyReader, RestoreError, kind};
+use crate::record::{Key, KeyReader, RestoreError, kind};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Trail {

@@ -71,8 +71,13 @@ fn drops_by_bytes_and_by_expiry_are_told_apart_and_end_with_the_session() {
     check_restored(&mut group, "c");
     group.one(Command::Purge { client_id: text("c") });
     assert_eq!(group.machine.explain("c"), None);
-    let records: Vec<_> =
-        group.machine.changes().into_iter().filter(|(key, _)| key[0] == crate::record::kind::DROPS).collect();
+    let records: Vec<_> = group
+        .machine
+        .changes()
+        .encode()
+        .into_iter()
+        .filter(|(key, _)| key[0] == crate::record::kind::DROPS)
+        .collect();
     assert!(matches!(&records[..], [(_, None)]), "the record goes with the session: {records:?}");
 }
 

@@ -69,7 +69,8 @@ fn hold_ends_by_itself_and_survives_a_restart() {
     assert_eq!(group.wait_s(1), [Effect::HoldEnded]);
     assert_eq!(posted(&group.machine, CONTROL).len(), 1);
     assert!(refused(&group.one(step(BackupStep::Release))));
-    let deleted = group.machine.changes().into_iter().find(|(key, _)| key == &[crate::record::kind::HOLD]);
+    let deleted =
+        group.machine.changes().encode().into_iter().find(|(key, _)| key == &[crate::record::kind::HOLD]);
     assert!(deleted.is_none_or(|(_, content)| content.is_none()), "the record goes with the hold");
     let tick = Driven::<Partition>::new(Partition::new(config())).batch(STREAM, &[]);
     restored.apply(LogIndex(restored.applied().0 + 1), &tick, &mut Vec::new());
