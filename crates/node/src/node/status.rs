@@ -201,6 +201,11 @@ impl Node {
         clauses
     }
 
+    /// One replica, with the hash of its state. That reads all of it, so a shell that serves clients asks for one in a turn.
+    pub fn hashed_group(&self, id: GroupId) -> Option<GroupStatus> {
+        Some(self.group_status(self.groups.get(&id)?, true))
+    }
+
     fn group_status(&self, group: &crate::consensus::group::Group, with_hash: bool) -> GroupStatus {
         let members = group.members();
         let nodes = |ids: &[u64]| {

@@ -89,7 +89,7 @@ async fn begin(
             "wait for it to finish",
         ));
     };
-    let status = admin.ask(|answer| Question::Status { with_hash: false, answer }).await?;
+    let status = admin.ask(Question::Status).await?;
     if status.level < BACKUP_LEVEL {
         let message =
             format!("the cluster uses level {}, and backups need level {BACKUP_LEVEL}", status.level);

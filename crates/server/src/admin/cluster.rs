@@ -15,7 +15,7 @@ use crate::admin::diagnosis::{self, role_of};
 use crate::admin::error::{ApiError, ApiQuery};
 use crate::admin::state::AdminState;
 use crate::admin::{duty, health, why};
-use crate::inbox::question::Question;
+use crate::inbox::question::{Question, look};
 use crate::status::metrics::listeners::PEER;
 
 /// What may be asked for besides.
@@ -36,7 +36,12 @@ pub async fn state(
     State(admin): State<AdminState>,
     ApiQuery(query): ApiQuery<StateQuery>,
 ) -> Result<Json<ClusterState>, ApiError> {
-    let status = admin.ask(|answer| Question::Status { with_hash: query.hash, answer }).await?;
+    let mut status = admin.ask(Question::Status).await?;
+    if query.hash {
+        for id in std::mem::take(&mut status.groups).into_iter().map(|group| group.group) {
+            status.groups.extend(look(&admin.inbox, move |node, _| node.hashed_group(id)).await?);
+        }
+    }
     let readiness = health::readiness(&admin).await;
     let findings = diagnosis::of_node(&why::situation(&admin, Some(&status), &readiness.clauses));
     let findings = findings.into_iter().filter(|finding| finding.code != diagnosis::NOTHING_WRONG).collect();

@@ -20,7 +20,7 @@ use crate::process::clock::unix_ms;
     (status = 503, description = "The node does not answer in time", body = ErrorBody)
 ))]
 pub async fn figures(State(admin): State<AdminState>) -> Result<Json<FigurePage>, ApiError> {
-    let status = admin.ask(|answer| Question::Status { with_hash: false, answer }).await?;
+    let status = admin.ask(Question::Status).await?;
     let now = admin.clock.now();
     let mut nodes =
         vec![NodeFigures { node: admin.node_name.to_string(), age_ms: 0, figures: own(&admin, &status) }];

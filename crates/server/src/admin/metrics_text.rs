@@ -23,7 +23,7 @@ use crate::status::metrics::catalog::{self, Metric};
 #[utoipa::path(get, path = "/metrics", responses((status = 200, description = "Prometheus text", body = String)))]
 pub async fn metrics(State(state): State<AdminState>) -> Response {
     let mut text = Text(state.metrics.render());
-    let answered = state.ask(|answer| Question::Status { with_hash: false, answer }).await;
+    let answered = state.ask(Question::Status).await;
     let readiness = health::readiness(&state).await;
     let clauses = readiness.clauses.iter();
     text.by(&catalog::READY_CLAUSE, clauses.map(|clause| (clause.name.as_str(), u64::from(clause.ok))));

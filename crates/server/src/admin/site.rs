@@ -44,7 +44,13 @@ pub async fn state(
     State(admin): State<AdminState>,
     ApiQuery(query): ApiQuery<SiteQuery>,
 ) -> Result<Json<SiteState>, ApiError> {
-    Ok(Json(described(&admin, &status(&admin, query.hash).await?)))
+    let mut status = status(&admin).await?;
+    if query.hash {
+        for (id, ..) in std::mem::take(&mut status.groups) {
+            status.groups.extend(look(&admin.inbox, move |node, _| node.site_group(id, true)).await?);
+        }
+    }
+    Ok(Json(described(&admin, &status)))
 }
 
 /// Begins a planned switch, at the active site.
@@ -67,7 +73,7 @@ pub async fn promote(
     if !request.dry_run {
         return change(&admin, wish, "A promotion of this site was ordered.").await;
     }
-    let before = described(&admin, &status(&admin, false).await?);
+    let before = described(&admin, &status(&admin).await?);
     look(&admin.inbox, move |node, _| node.site_command(wish)).await?.map_err(refused)?;
     Ok(Json(before))
 }
@@ -95,7 +101,7 @@ pub async fn leave(
 /// Writes the metrics of a site; they have no values in a cluster that is no site.
 pub async fn render(admin: &AdminState, text: &mut Text) {
     let status = match admin.site_name {
-        Some(_) => status(admin, false).await.ok(),
+        Some(_) => status(admin).await.ok(),
         None => None,
     };
     let site = status.map(|status| (described(admin, &status), status));
@@ -123,8 +129,8 @@ pub async fn render(admin: &AdminState, text: &mut Text) {
     write(&catalog::SITE_LOWER_TERM_AGE, |_, status| status.lower_term_met.map(|age| age.as_secs_f64()));
 }
 
-async fn status(admin: &AdminState, with_hash: bool) -> Result<SiteStatus, ApiError> {
-    let status = look(&admin.inbox, move |node, now| node.site_status(with_hash, now)).await?;
+async fn status(admin: &AdminState) -> Result<SiteStatus, ApiError> {
+    let status = look(&admin.inbox, |node, now| node.site_status(false, now)).await?;
     if admin.site_name.is_none() && status.standing.as_ref().is_none_or(|standing| standing.partner.is_none())
     {
         let hint = "add [site] to the configuration of every node: see docs/operations/sites.md";
@@ -135,7 +141,7 @@ async fn status(admin: &AdminState, with_hash: bool) -> Result<SiteStatus, ApiEr
 
 /// Carries a wish out, and gives the state before it.
 async fn change(admin: &AdminState, wish: Wish, event: &str) -> Result<Json<SiteState>, ApiError> {
-    let before = described(admin, &status(admin, false).await?);
+    let before = described(admin, &status(admin).await?);
     match admin.operations.carry_out(&admin.inbox, Operation::Site(wish)).await {
         Ok(()) => admin.diagnostics.events.note(&NodeEvent::Site(event.to_owned())),
         Err(OperationError::Refused(why)) => return Err(refused(why)),

@@ -94,7 +94,7 @@ impl AdminState {
     }
 
     pub(super) async fn status(&self) -> Result<NodeStatus, ApiError> {
-        Ok(self.ask(|answer| Question::Status { with_hash: false, answer }).await?)
+        Ok(self.ask(Question::Status).await?)
     }
 
     pub(super) async fn operate(&self, operation: Operation, refused: &'static str) -> Result<(), ApiError> {

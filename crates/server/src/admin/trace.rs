@@ -150,7 +150,7 @@ async fn elsewhere(admin: &AdminState, client_id: &str) -> Result<Option<Respons
         }
     };
     let Some((node, relation, query)) = known.filter(|(node, ..)| *node != me) else { return Ok(None) };
-    let status = admin.ask(|answer| Question::Status { with_hash: false, answer }).await?;
+    let status = admin.ask(Question::Status).await?;
     Ok(Some(redirect(&status, node, &format!("client {client_id:?} is {relation}"), query)))
 }
 

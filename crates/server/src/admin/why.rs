@@ -20,7 +20,7 @@ use crate::status::metrics::listeners::PEER;
 /// This node's problems, with suggested actions.
 #[utoipa::path(get, path = "/v1/why", responses((status = 200, description = "The findings", body = Why)))]
 pub async fn why(State(admin): State<AdminState>) -> Json<Why> {
-    let ask = || admin.ask(|answer| Question::Status { with_hash: false, answer });
+    let ask = || admin.ask(Question::Status);
     let mut status = ask().await.ok();
     let readiness = health::readiness(&admin).await;
     if !readiness.ready && status.is_some() {
@@ -45,7 +45,7 @@ pub async fn group(
     let hint = "GET /v1/cluster/state lists the groups; control is 0";
     let unknown = || ApiError::not_found("group_not_found", format!("there is no group {id:?}"), hint);
     let group = GroupId(id.parse().map_err(|_| unknown())?);
-    let status = admin.ask(|answer| Question::Status { with_hash: false, answer }).await?;
+    let status = admin.ask(Question::Status).await?;
     let placed = look(&admin.inbox, move |node, _| node.placement(group)).await?;
     let situation = situation(&admin, Some(&status), &[]);
     match status.groups.iter().find(|known| known.group == group) {

@@ -24,12 +24,7 @@ pub const LIVE_BLOCK_ENTRIES: u64 = 8192;
 /// A question to the worker.
 pub enum Question {
     /// State of the node; with a hash of each group's state if asked.
-    Status {
-        /// Compute state hashes, which reads all state.
-        with_hash: bool,
-        /// Where the answer goes.
-        answer: oneshot::Sender<NodeStatus>,
-    },
+    Status(oneshot::Sender<NodeStatus>),
     /// Whether the node may take traffic.
     Readiness(oneshot::Sender<Vec<Clause>>),
     /// Share groups of the partitions here, in the order of their filters.

@@ -29,7 +29,7 @@ pub async fn explain_here(
 ) -> Result<(SessionView, NodeStatus, Option<SessionExplanation>), NoAnswer> {
     let asked = client_id.clone();
     let view = ask_bounded(&context.inbox, |answer| Question::Session { client_id: asked, answer }).await?;
-    let status = ask_bounded(&context.inbox, |answer| Question::Status { with_hash: false, answer }).await?;
+    let status = ask_bounded(&context.inbox, Question::Status).await?;
     let explained = view.replica.as_ref().map(|replica| {
         let mut explained = explanation(&status, client_id, &view, replica);
         if let Some((state, detail)) = explained.session.as_mut().zip(replica.session.as_ref()) {

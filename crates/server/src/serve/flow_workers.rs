@@ -128,8 +128,7 @@ impl FlowWorkers {
 
     /// Whether this node leads control, or did a moment ago and knows no successor.
     async fn leads(&self, led_at: &mut Option<Instant>) -> bool {
-        let status =
-            ask_own(&self.clients.inbox, |answer| Question::Status { with_hash: false, answer }).await;
+        let status = ask_own(&self.clients.inbox, Question::Status).await;
         let is_leader = status.and_then(|status| {
             let leader = status.groups.iter().find(|group| group.group == CONTROL)?.leader?;
             Some(leader == status.id)

@@ -42,9 +42,7 @@ pub async fn run(context: Arc<WatchContext>, log: Arc<LogLevel>) {
     context.diagnostics.events.note(&NodeEvent::Started);
     let mut before = Before::default();
     loop {
-        if let Some(status) =
-            ask_own(&context.inbox, |answer| Question::Status { with_hash: false, answer }).await
-        {
+        if let Some(status) = ask_own(&context.inbox, Question::Status).await {
             context.diagnostics.history.learn_names(&status);
         }
         let readiness = context.health.judge(ask_own(&context.inbox, Question::Readiness).await);

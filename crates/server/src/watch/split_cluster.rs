@@ -186,7 +186,7 @@ fn after(before: &Standing, looked: Standing, heard: &BTreeSet<String>) -> Stand
 /// The node is not apart any more: what its operators want of it counts again.
 async fn take_clients_again(context: &WatchContext) {
     tracing::info!("this node is in its configured cluster");
-    let status = ask_own(&context.inbox, |answer| Question::Status { with_hash: false, answer }).await;
+    let status = ask_own(&context.inbox, Question::Status).await;
     let duty = status
         .and_then(|status| status.duties.iter().find(|duty| duty.node == status.id).map(|duty| duty.duty));
     context.health.drain.duty_changed(duty.unwrap_or_default());

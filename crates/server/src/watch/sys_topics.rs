@@ -30,9 +30,7 @@ pub async fn run(context: Arc<WatchContext>, interval: Duration) {
     let mut pause = SYS_FIRST_PAUSE.min(interval);
     loop {
         // Without an answer of the worker the last values stay; `/livez` is there to say what is wrong.
-        if let Some(status) =
-            ask_own(&context.inbox, |answer| Question::Status { with_hash: false, answer }).await
-        {
+        if let Some(status) = ask_own(&context.inbox, Question::Status).await {
             publish(&context, &mut own, &status, interval).await;
         }
         tokio::select! {

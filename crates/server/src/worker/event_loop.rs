@@ -454,7 +454,7 @@ impl Worker {
                 let block = first.0..first.0 + LIVE_BLOCK_ENTRIES;
                 drop(answer.send(block.map(|index| self.node.live(group, LogIndex(index))).collect()));
             }
-            Question::Status { with_hash, answer } => drop(answer.send(self.node.status(with_hash, now))),
+            Question::Status(answer) => drop(answer.send(self.node.status(false, now))),
             Question::Session { client_id, answer } => drop(answer.send(self.node.session(&client_id, now))),
             Question::Look(look) => look(&self.node, now),
             Question::Kick { incarnation, conn, answer } => {

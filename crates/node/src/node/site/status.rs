@@ -85,11 +85,6 @@ impl Node {
         let told = self.site.other.as_ref().filter(|_| self.partner().is_some()).and_then(|other| {
             Some(Duration::from_millis(other.report.lag_ms?) + now.saturating_sub(other.at))
         });
-        let of_group = |id: GroupId| {
-            let replica = self.groups.get(&id).map(|group| group.machine()).filter(|_| with_hash);
-            let progress = replica.and_then(|machine| machine.progress()).or(self.progress_of(id))?;
-            Some((id, progress, replica.map(|machine| machine.shared_hash())))
-        };
         SiteStatus {
             standing: self.standing().cloned(),
             leads: self.leads.contains(&CONTROL),
@@ -109,8 +104,15 @@ impl Node {
             trouble: self.site_trouble(),
             refills: self.site.steering.refills,
             lower_term_met: self.site.steering.lower_term_at.map(|at| now.saturating_sub(at)),
-            groups: groups.filter_map(of_group).collect(),
+            groups: groups.filter_map(|id| self.site_group(id, with_hash)).collect(),
         }
+    }
+
+    /// One of [`SiteStatus::groups`]. Its hash costs as much as that of [`Node::hashed_group`].
+    pub fn site_group(&self, id: GroupId, with_hash: bool) -> Option<(GroupId, Progress, Option<u64>)> {
+        let replica = self.groups.get(&id).map(|group| group.machine()).filter(|_| with_hash);
+        let progress = replica.and_then(|machine| machine.progress()).or(self.progress_of(id))?;
+        Some((id, progress, replica.map(|machine| machine.shared_hash())))
     }
 
     /// The clause of readiness; `None` in a cluster that is no site.

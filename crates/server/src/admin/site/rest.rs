@@ -52,7 +52,7 @@ pub async fn rest(
     State(admin): State<AdminState>,
     Extension(deadline): Extension<ConnectionDeadline>,
 ) -> Result<Response, ApiError> {
-    let site = status(&admin, false).await?;
+    let site = status(&admin).await?;
     let is_fenced = site.standing.is_some_and(|standing| standing.role == Role::Fenced);
     let cuts = cuts(&admin, if is_fenced { REST_CUTS_WAIT } else { Duration::ZERO }).await?;
     let (history, mut survey) = (History(site.history.0), Survey::default());
