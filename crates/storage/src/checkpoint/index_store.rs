@@ -12,8 +12,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fjall::compaction::Leveled;
-use fjall::config::FilterPolicy;
-use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode, Readable};
+use fjall::config::{CompressionPolicy, FilterPolicy};
+use fjall::{CompressionType, Database, Keyspace, KeyspaceCreateOptions, PersistMode, Readable};
 use parking_lot::Mutex;
 
 use super::{AppliedMark, Change, CheckpointError, CheckpointStore, CheckpointView, journal_tail};
@@ -76,6 +76,8 @@ fn options() -> KeyspaceCreateOptions {
     KeyspaceCreateOptions::default()
         .max_memtable_size(CHECKPOINT_MEMTABLE_BYTES)
         .compaction_strategy(Arc::new(levels))
+        // By default the upper levels are not compressed, and most blocks of queues never get below them.
+        .data_block_compression_policy(CompressionPolicy::all(CompressionType::Lz4))
         // Records are only ever scanned.
         .filter_policy(FilterPolicy::disabled())
 }
