@@ -491,12 +491,14 @@ impl Partition {
             }
             self.dirty_subscriptions.delete((id, filter));
         }
+        let queued = self.totals.queued_messages;
         let (live, totals) = (&mut self.live, &mut self.totals);
         let (now, news) = (self.state.now, ShareNews::default());
         let mut delivery = Delivery { now, config: &self.config, live, totals, effects, news };
         delivery.give_back(&mut session);
         delivery.discard(&mut session, reason);
         let news = delivery.news;
+        self.count_dropped(queued);
         self.post_share_news(news);
     }
 
@@ -635,6 +637,7 @@ impl Apply for Partition {
         self.taken.sweep(now);
         while let Some(expired) = self.retained.pop_expired(now) {
             self.live.release(expired.message.index);
+            self.copies_made += 1;
         }
     }
 

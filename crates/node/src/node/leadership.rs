@@ -236,7 +236,9 @@ impl Node {
         order.retain(|node| *node != lost && (*node == self.id || self.peers_up.contains(node)));
         order.sort_by_key(|node| !is_to_lead(self.control(), *node));
         let rank = order.iter().take_while(|node| **node != self.id).count();
-        u32::try_from(rank).unwrap_or(0) * 3
+        // A leader serves nobody until it has applied its log. The others may not know of the lag, so they keep their ranks.
+        let later = if group.is_behind(self.now) { order.len() } else { 0 };
+        u32::try_from(rank + later).unwrap_or(0) * 3
     }
 
     /// Whether this node is the first to campaign when the leader of the group falls silent; `None` without a leader.

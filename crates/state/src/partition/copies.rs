@@ -15,6 +15,9 @@ use crate::wire::Reader;
 /// The estimated work of indexing and announcing a resumed subscription.
 const COPIES_PER_SUBSCRIPTION: u64 = 16;
 
+/// Dropping so many messages of one queue is about the work of a copy.
+const DROPS_PER_COPY: u64 = 8;
+
 impl Partition {
     /// About how many copies an encoded command would make now.
     #[must_use]
@@ -59,10 +62,15 @@ impl Partition {
         self.totals.subscriptions.saturating_sub(1)
     }
 
-    /// The copies that this replica has made since it was loaded, including those of refused messages.
+    /// The copies that this replica has made since it was loaded, including those of refused messages, and the like work of dropping many.
     #[must_use]
     pub fn copies_made(&self) -> u64 {
         self.copies_made
+    }
+
+    /// Counts the messages that were dropped from queues since there were so many.
+    pub(super) fn count_dropped(&mut self, queued_before: u64) {
+        self.copies_made += queued_before.saturating_sub(self.totals.queued_messages) / DROPS_PER_COPY;
     }
 
     /// Counts what a command has sent from queues: its effects follow the `earlier` ones.

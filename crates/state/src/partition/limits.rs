@@ -37,6 +37,7 @@ impl Partition {
             .filter(|session| session.flow.is_none())
             .filter(|session| session.unsent_messages() > 0 || session.inflight.has_held());
         let waiting: Vec<SessionId> = waiting.map(|session| session.id).collect();
+        let queued = self.totals.queued_messages;
         for id in waiting {
             self.with_session(id, effects, |delivery, session, marks| {
                 delivery.resume_live(session, marks);
@@ -45,6 +46,7 @@ impl Partition {
                 delivery.fill_window(session, marks);
             });
         }
+        self.count_dropped(queued);
         let shares: Vec<ShareId> = self.shares.iter().map(|share| share.id).collect();
         for id in shares {
             self.with_share(id, effects, |dispatch, share| dispatch.shrink(share));

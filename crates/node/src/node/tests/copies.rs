@@ -155,6 +155,49 @@ fn replica_that_has_written_but_not_applied_asks_not_to_lead() {
 }
 
 #[test]
+fn heir_that_has_written_but_not_applied_does_not_campaign_at_once() {
+    for (waited, campaigns) in [(Duration::ZERO, true), (limits::APPLY_LAG_TIME_MAX, false)] {
+        let mut world = with_fleet();
+        let (leader, slow) = (NodeId(2), NodeId(3));
+        let node = &world.members[&leader].node;
+        let group = *node.leads.iter().find(|id| node.heir(&node.groups[*id]) == Some(slow)).unwrap();
+        world.hung.insert(slow, None);
+        burst(&mut world, 1, BURST, &[group]);
+        world.drain();
+        let node = &mut world.members.get_mut(&slow).unwrap().node;
+        node.step(Event::Persisted(world.hung[&slow].unwrap()), world.now);
+        node.step(Event::Tick, world.now);
+        world.now += waited;
+        node.step(Event::PeerDown(leader), world.now);
+        node.step(Event::Tick, world.now);
+        world.hung.clear();
+        world.kill(leader.0);
+        world.turn(slow);
+        world.drain();
+        assert_eq!(world.members[&slow].node.groups[&group].leader() == Some(slow), campaigns);
+        world.until("a leader", |world| {
+            [NodeId(1), slow].iter().any(|id| world.members[id].node.leads.contains(&group))
+        });
+    }
+}
+
+#[test]
+fn partitions_take_turns_to_drop_what_a_lower_limit_leaves_no_room_for() {
+    let mut world = with_fleet();
+    burst(&mut world, 1, BURST, &PARTITIONS);
+    world.drain();
+    let replaces = world.members[&NodeId(1)].node.config.partition.session_limits();
+    let limits = SessionLimits { queue_messages_max: 10, ..replaces };
+    world.operate(1, Operation::SetLimits { limits, replaces }).unwrap();
+    // Each session has ten messages in flight and keeps ten; eight drops count as a copy.
+    let of_partition = (COPIES + 1) * (BURST - 20) / 8;
+    world.until("all have dropped", |world| {
+        world.members.values().all(|member| copies_made(&member.node) == (BURST * COPIES + of_partition) * 4)
+    });
+    assert!(world.members.values().all(|member| member.most_copies == of_partition));
+}
+
+#[test]
 fn long_line_stops_the_intake_until_it_has_moved() {
     let mut world = with_fleet();
     world.members.get_mut(&NodeId(1)).unwrap().node.config.memory.stream_bytes_max = 1024;

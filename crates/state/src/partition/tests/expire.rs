@@ -60,8 +60,10 @@ fn sessions_with_long_queues_end_in_more_entries() {
     for _ in 0..2 * MESSAGES_PER_SUBSCRIPTION {
         group.one(publish("all", "on"));
     }
+    let copies = group.machine.copies_made();
     group.wait_s(u64::from(EXPIRY_S) + 1);
     assert_eq!(left(&group), (count as usize / 2, true));
+    assert!(group.machine.copies_made() > copies, "other partitions wait for the next turn");
     group.wait_s(0);
     assert_eq!(left(&group), (0, false));
 }
