@@ -288,6 +288,34 @@ fn messages_flow_during_a_burst_to_a_hundred_thousand_sessions() {
 
 #[test]
 #[ignore = "minutes long; see CONTRIBUTING.md"]
+fn messages_flow_while_a_fleets_long_queues_grow_are_hashed_and_are_cut() {
+    for count in [5000, 50_000] {
+        let mut run = Run::start("queues", count);
+        visit_sessions(&run.cluster, count, |_, raw, _| raw.subscribe("fleet/+").unwrap());
+        let topics: Vec<String> = (0..BURST).map(|number| format!("fleet/{number}")).collect();
+        run.watch("burst", |cluster| publish(cluster, &topics, false, 0));
+        run.weigh("queued");
+        run.restart();
+        run.watch("hash", |cluster| {
+            assert_eq!(cluster.get(1, "/v1/cluster/state?hash=true").unwrap().0, 200)
+        });
+        run.watch("cut", |cluster| {
+            let output =
+                cluster.operate(0, &["cluster", "limits", "--yes", "queue_messages_max=100"]).unwrap();
+            assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        });
+        visit_sessions(&run.cluster, 2 * CLIENTS, |_, raw, present| {
+            assert!(present);
+            for topic in &topics[BURST - 100..] {
+                assert_eq!(raw.receive().unwrap().topic, *topic);
+            }
+        });
+        run.end();
+    }
+}
+
+#[test]
+#[ignore = "minutes long; see CONTRIBUTING.md"]
 fn memory_of_a_fleet_does_not_grow_as_publishers_times_subscribers() {
     for count in [1000, 10_000] {
         let mut run = Run::start("fleet", count);
