@@ -29,7 +29,7 @@ pub use cache::RouteCache;
 use departed::Departed;
 use resumed::Unindexed;
 pub use route_match::{LocalMatch, RouteMatch};
-use shares::ByShare;
+use shares::{ByShare, Members};
 pub use shares::{Draw, ShareMatch};
 
 mod cache;
@@ -78,7 +78,7 @@ pub struct Routing {
     /// As `routes`, of shared subscriptions.
     share_routes: ByShare<RouteTarget>,
     /// As `local`, of shared subscriptions.
-    share_members: ByShare<LocalSubscription>,
+    share_members: Members,
     /// Messages handed over by [`Routing::hand_over`]: each has its own draw.
     handed_over: AtomicU64,
     /// Publishers add to it while they read the table.
@@ -157,7 +157,7 @@ impl Routing {
             absent: Vec::new(),
             local: TopicTrie::new(),
             share_routes: ByShare::default(),
-            share_members: ByShare::default(),
+            share_members: Members::default(),
             handed_over: AtomicU64::new(0),
             large_answers: Mutex::default(),
             filters: BTreeMap::new(),

@@ -21,6 +21,10 @@ use super::route_match::Granted;
 use crate::edge::{DirectDelivery, DirectMessage};
 use crate::limits::SHARES_PER_FORWARD_MAX;
 use crate::peer::PeerMessage;
+pub(super) use members::Members;
+use members::is_from_memory;
+
+mod members;
 
 /// Odd multiple of the golden ratio: draws that follow each other, and every second or third of them, fall evenly.
 const STRIDE: u64 = 0x9E37_79B9_7F4A_7C15;
@@ -77,11 +81,6 @@ impl<T> ByShare<T> {
         &mut groups.get_mut(at).expect("found or inserted at this place").1
     }
 
-    fn get(&self, share: &TopicFilter) -> Option<&Vec<T>> {
-        let groups = self.groups.get(plain(share))?;
-        groups.get(search(groups, share).ok()?).map(|(_, stored)| stored)
-    }
-
     /// What is stored of a group.
     pub(super) fn get_mut(&mut self, share: &TopicFilter) -> Option<&mut Vec<T>> {
         let groups = self.groups.get_mut(plain(share))?;
@@ -98,52 +97,6 @@ impl<T> ByShare<T> {
             self.groups.remove(plain(share));
         }
     }
-}
-
-/// The members of a group are in the order of [`rank`].
-impl ByShare<LocalSubscription> {
-    /// Adds a member; returns the subscription that its connection had in this group.
-    pub(super) fn join(&mut self, share: &TopicFilter, new: LocalSubscription) -> Option<LocalSubscription> {
-        let members = self.entry(share);
-        let old = place_of(members, new.conn).map(|at| members.remove(at));
-        members.insert(members.partition_point(|other| rank(other) < rank(&new)), new);
-        old
-    }
-
-    pub(super) fn leave(&mut self, share: &TopicFilter, conn: ConnId) -> Option<LocalSubscription> {
-        let members = self.get_mut(share)?;
-        let left = members.remove(place_of(members, conn)?);
-        if members.is_empty() {
-            self.remove(share);
-        }
-        Some(left)
-    }
-
-    pub(super) fn member(&self, share: &TopicFilter, conn: ConnId) -> Option<&LocalSubscription> {
-        let members = self.get(share)?;
-        members.get(place_of(members, conn)?)
-    }
-
-    /// The members that may have a message of this QoS from memory.
-    fn candidates(&self, share: &TopicFilter, qos: QoS) -> &[LocalSubscription] {
-        let members = self.get(share).map_or(&[][..], Vec::as_slice);
-        members.split_at(members.partition_point(|member| is_from_memory(member.qos, qos))).0
-    }
-}
-
-/// Members of QoS 0 come first.
-fn rank(member: &LocalSubscription) -> (bool, ConnId) {
-    (member.qos != QoS::AtMostOnce, member.conn)
-}
-
-fn place_of(members: &[LocalSubscription], conn: ConnId) -> Option<usize> {
-    [false, true]
-        .into_iter()
-        .find_map(|is_higher| members.binary_search_by_key(&(is_higher, conn), rank).ok())
-}
-
-fn is_from_memory(granted: QoS, published: QoS) -> bool {
-    granted.min(published) == QoS::AtMostOnce
 }
 
 fn search<T>(groups: &[(TopicFilter, T)], share: &TopicFilter) -> Result<usize, usize> {
@@ -201,7 +154,7 @@ impl ShareMatch {
 /// The groups that match `topic`, with their routes.
 pub(super) fn matches(
     routes: &ByShare<RouteTarget>,
-    members: &ByShare<LocalSubscription>,
+    members: &Members,
     topic: &str,
     me: NodeId,
 ) -> Vec<ShareMatch> {
@@ -220,17 +173,12 @@ pub(super) fn matches(
         }
     });
     found.sort_unstable_by(|left, right| left.share.as_str().cmp(right.share.as_str()));
-    members.groups.match_topic(topic, |groups| {
-        for (share, subscriptions) in groups {
-            let at = found.binary_search_by(|known| known.share.as_str().cmp(share.as_str())).unwrap_or_else(
-                |at| {
-                    let (share, nodes) = (share.clone(), Vec::new());
-                    found.insert(at, ShareMatch { share, partition: None, nodes, here: None });
-                    at
-                },
-            );
-            let known = found.get_mut(at).expect("found or inserted at this place");
-            known.here = subscriptions.first().map(|member| member.qos);
+    members.match_topic(topic, |share, qos| {
+        let here = Some(qos);
+        match found.binary_search_by(|known| known.share.as_str().cmp(share.as_str())) {
+            Ok(at) => found.get_mut(at).expect("found at this place").here = here,
+            Err(at) => found
+                .insert(at, ShareMatch { share: share.clone(), partition: None, nodes: Vec::new(), here }),
         }
     });
     found
@@ -243,7 +191,7 @@ fn delivery(member: &LocalSubscription, message: &Arc<DirectMessage>) -> (ConnId
 
 /// Gives a message to one member of each of these groups that has it from memory.
 pub(super) fn dispatch(
-    members: &ByShare<LocalSubscription>,
+    members: &Members,
     shares: &[ShareMatch],
     message: &Arc<DirectMessage>,
     draw: Draw,
@@ -272,14 +220,14 @@ pub(super) fn dispatch(
 
 /// Gives a message that another node forwarded to one local member of each of these groups.
 pub(super) fn deliver(
-    members: &ByShare<LocalSubscription>,
+    members: &Members,
     message: &Arc<DirectMessage>,
     shares: &[TopicFilter],
     draw: Draw,
     out: &mut Vec<(ConnId, DirectDelivery)>,
 ) {
     let qos = message.message.qos;
-    for share in shares.iter().filter(|share| share.is_shared()) {
+    for share in shares {
         // The last member may have left while the message was underway: it is lost then, as any of QoS 0 may be.
         out.extend(draw.choose(members.candidates(share, qos)).map(|member| delivery(member, message)));
     }
