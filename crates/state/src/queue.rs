@@ -107,7 +107,7 @@ impl Queued {
     }
 
     pub(crate) fn encode(&self, out: &mut BytesMut) {
-        // One append is much cheaper than six.
+        // One check of capacity rather than six.
         let mut bytes = [0; Self::ENCODED_BYTES];
         let mut fields = bytes.as_mut_slice();
         fields.put_u64_le(self.message.index.0);

@@ -230,7 +230,7 @@ impl Node {
     }
 
     /// In which order the survivors campaign for a group when its leader's links are reset: 0 at once, each next one three
-    /// ticks later, so that they do not split the vote. Those that are to lead nothing come last.
+    /// ticks later, so that they do not split the vote. Those that are to lead nothing come later, and a replica that lags comes last.
     pub(super) fn election_rank(&self, group: &Group, lost: NodeId) -> u32 {
         let mut order = self.leaders_of(group);
         order.retain(|node| *node != lost && (*node == self.id || self.peers_up.contains(node)));

@@ -15,7 +15,7 @@ use crate::wire::Reader;
 /// The estimated work of indexing and announcing a resumed subscription.
 const COPIES_PER_SUBSCRIPTION: u64 = 16;
 
-/// Dropping so many messages of one queue is about the work of a copy.
+/// Dropped messages that count as one copy, by estimate.
 const DROPS_PER_COPY: u64 = 8;
 
 impl Partition {

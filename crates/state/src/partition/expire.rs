@@ -11,7 +11,7 @@ use crate::limits::{EXPIRED_AT_ONCE_MAX, EXPIRY_WAIT_MS_MAX};
 use crate::partition::Partition;
 use crate::session::Session;
 
-/// Dropping so many messages is about as much work as ending a subscription. It decides what an entry does, so replicas must agree on it.
+/// Dropped messages that count as one subscription, by estimate. It decides what an entry does, so replicas must agree on it.
 pub(super) const MESSAGES_PER_SUBSCRIPTION: u64 = 128;
 
 impl Partition {

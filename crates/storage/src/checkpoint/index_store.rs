@@ -76,7 +76,7 @@ fn options() -> KeyspaceCreateOptions {
     KeyspaceCreateOptions::default()
         .max_memtable_size(CHECKPOINT_MEMTABLE_BYTES)
         .compaction_strategy(Arc::new(levels))
-        // By default the upper levels are not compressed, and most blocks of queues never get below them.
+        // By default the upper levels are not compressed, and the blocks of queues are large and repetitive.
         .data_block_compression_policy(CompressionPolicy::all(CompressionType::Lz4))
         // Records are only ever scanned.
         .filter_policy(FilterPolicy::disabled())
