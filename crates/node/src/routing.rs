@@ -30,7 +30,7 @@ use departed::Departed;
 use resumed::Unindexed;
 pub use route_match::{LocalMatch, RouteMatch};
 use shares::{ByShare, Members};
-pub use shares::{Draw, ShareMatch};
+pub use shares::{Draw, ShareDrops, ShareMatch};
 
 mod cache;
 mod departed;
@@ -316,6 +316,7 @@ impl Routing {
         forwards: &mut Vec<(NodeId, PeerMessage)>,
     ) {
         let draw = Draw::nth(self.me.0, self.handed_over.fetch_add(1, Ordering::Relaxed));
+        // The match is of this moment, so no share group in it has lost a member.
         self.matches(message.message.topic.as_str()).hand_over(self, message, draw, direct, forwards);
     }
 
@@ -422,7 +423,7 @@ impl Routing {
         route_match::deliver(&found.local, message, out);
         let draw = Draw::nth(self.me.0, self.handed_over.fetch_add(1, Ordering::Relaxed));
         let shares: Vec<TopicFilter> = found.shares.iter().map(|share| share.share.clone()).collect();
-        self.local_share_deliveries(message, &shares, draw, out);
+        shares::deliver(&self.share_members, message, &shares, draw, out);
     }
 
     /// Deliveries of a message that another node forwarded for one member here of each of these share groups.
@@ -433,20 +434,10 @@ impl Routing {
         shares: &[TopicFilter],
         draw: Draw,
         out: &mut Vec<(ConnId, DirectDelivery)>,
-    ) -> u64 {
+    ) -> ShareDrops {
         let before = out.len();
-        self.local_share_deliveries(message, shares, draw, out);
-        self.hold_off(from, before, out)
-    }
-
-    fn local_share_deliveries(
-        &self,
-        message: &Arc<DirectMessage>,
-        shares: &[TopicFilter],
-        draw: Draw,
-        out: &mut Vec<(ConnId, DirectDelivery)>,
-    ) {
-        shares::deliver(&self.share_members, message, shares, draw, out);
+        let deserted = shares::deliver(&self.share_members, message, shares, draw, out);
+        ShareDrops { early: self.hold_off(from, before, out), deserted }
     }
 
     fn add_route(&mut self, filter: &TopicFilter, target: RouteTarget) -> bool {

@@ -657,7 +657,11 @@ impl Client {
         if let Some((route, message)) = direct {
             let draw = Draw::nth(self.client_hash, self.publishing.drawn);
             self.publishing.drawn += u64::from(!route.shares.is_empty());
-            route.hand_over(context.routing, message, draw, &mut out.direct, &mut out.forwards);
+            let deserted =
+                route.hand_over(context.routing, message, draw, &mut out.direct, &mut out.forwards);
+            if deserted > 0 {
+                out.dropped.push((DropReason::SessionEnded, deserted));
+            }
         }
         HandedOver(())
     }

@@ -80,7 +80,7 @@ impl RouteMatch {
     }
 
     /// Hands a message to all who receive it directly: connections of this node, other nodes, and of each share group
-    /// the present member that the draw chooses.
+    /// the present member that the draw chooses. Returns how many groups have lost their last such member since the match.
     pub fn hand_over(
         &self,
         routing: &Routing,
@@ -88,11 +88,11 @@ impl RouteMatch {
         draw: Draw,
         direct: &mut Vec<(ConnId, DirectDelivery)>,
         forwards: &mut Vec<(NodeId, PeerMessage)>,
-    ) {
+    ) -> u64 {
         let nodes = self.other_nodes(message.message.qos);
         forwards.extend(nodes.map(|node| (node, PeerMessage::Forward(Arc::clone(message)))));
         deliver(&self.local, message, direct);
-        shares::dispatch(&routing.share_members, &self.shares, message, draw, direct, forwards);
+        shares::dispatch(&routing.share_members, &self.shares, message, draw, direct, forwards)
     }
 }
 

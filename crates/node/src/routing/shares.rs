@@ -189,7 +189,7 @@ fn delivery(member: &LocalSubscription, message: &Arc<DirectMessage>) -> (ConnId
     (member.conn, Granted::by(member).delivery(message))
 }
 
-/// Gives a message to one member of each of these groups that has it from memory.
+/// Gives a message to one member of each of these groups that has it from memory. Returns how many have no such member any more.
 pub(super) fn dispatch(
     members: &Members,
     shares: &[ShareMatch],
@@ -197,14 +197,15 @@ pub(super) fn dispatch(
     draw: Draw,
     direct: &mut Vec<(ConnId, DirectDelivery)>,
     forwards: &mut Vec<(NodeId, PeerMessage)>,
-) {
+) -> u64 {
+    let mut deserted = 0;
     let mut elsewhere: Vec<(NodeId, Draw, TopicFilter)> = Vec::new();
     let qos = message.message.qos;
     for share in shares.iter().filter(|share| share.is_direct(qos)) {
         match share.receiver(members.candidates(&share.share, qos), draw) {
             Some(Receiver::Member(member)) => direct.push(delivery(member, message)),
             Some(Receiver::Node(node, draw)) => elsewhere.push((node, draw, share.share.clone())),
-            None => {}
+            None => deserted += 1,
         }
     }
     elsewhere.sort_by_key(|(node, draw, _)| (*node, draw.0));
@@ -216,19 +217,32 @@ pub(super) fn dispatch(
             forwards.push((*node, PeerMessage::ForwardShared { draw: *draw, shares, message }));
         }
     }
+    deserted
 }
 
-/// Gives a message that another node forwarded to one local member of each of these groups.
+/// Copies of a forwarded message that no member received.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ShareDrops {
+    /// The chosen member is still fenced from the sender.
+    pub early: u64,
+    /// The group's last member here left, or raised its QoS, while the message was underway.
+    pub deserted: u64,
+}
+
+/// Gives a message to one local member of each of these groups. Returns how many have none that may have it from memory.
 pub(super) fn deliver(
     members: &Members,
     message: &Arc<DirectMessage>,
     shares: &[TopicFilter],
     draw: Draw,
     out: &mut Vec<(ConnId, DirectDelivery)>,
-) {
-    let qos = message.message.qos;
+) -> u64 {
+    let mut deserted = 0;
     for share in shares {
-        // The last member may have left while the message was underway: it is lost then, as any of QoS 0 may be.
-        out.extend(draw.choose(members.candidates(share, qos)).map(|member| delivery(member, message)));
+        match draw.choose(members.candidates(share, message.message.qos)) {
+            Some(member) => out.push(delivery(member, message)),
+            None => deserted += 1,
+        }
     }
+    deserted
 }

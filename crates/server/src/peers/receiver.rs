@@ -11,6 +11,7 @@ use parking_lot::RwLock;
 use quorate_node::Event;
 use quorate_node::peer::PeerMessage;
 use quorate_state::NodeId;
+use quorate_state::effect::DropReason;
 
 use crate::disk::backup::views::{self, BackupViews, PartReader};
 use crate::disk::founding::Founding;
@@ -121,14 +122,15 @@ impl PeerReceiver {
                     }
                     Ok(PeerMessage::ForwardShared { draw, shares, message }) => {
                         context.metrics.forwards_in.add(1);
-                        let early = routing.forwarded_share_deliveries(
+                        let drops = routing.forwarded_share_deliveries(
                             peer,
                             &message,
                             &shares,
                             draw,
                             &mut deliveries,
                         );
-                        context.metrics.dropped_moved.add(early);
+                        context.metrics.dropped_moved.add(drops.early);
+                        context.metrics.dropped(DropReason::SessionEnded, drops.deserted);
                     }
                     Ok(PeerMessage::Mark { conn, number }) => {
                         answers.push(PeerMessage::MarkAnswer { conn, number });

@@ -206,3 +206,16 @@ fn message_too_large_for_a_transient_member_counts_as_received() {
     harness.event(dispatched(8, ONE));
     assert_eq!(payloads(&harness.publishes()), ["8"]);
 }
+
+#[test]
+fn message_whose_last_member_raises_its_qos_before_the_commit_is_counted_as_dropped() {
+    let mut harness = Harness::transient();
+    member(&mut harness, 1, "$share/g/t", ZERO);
+    harness.routing.route_changed(&filter("t"), RouteTarget::Partition(GroupId(3)), true);
+    harness.send(publish_1("t", 5));
+    member(&mut harness, 1, "$share/g/t", ONE);
+    harness.applied(1);
+    assert_eq!(harness.pubacks(), [(5, ReasonCode::SUCCESS)]);
+    assert_eq!(harness.handed_over(), [""; 0]);
+    assert_eq!(harness.dropped(), [(DropReason::SessionEnded, 1)]);
+}

@@ -10,7 +10,13 @@ fn texts(found: &RouteMatch) -> Vec<&str> {
 fn by_shares(routing: &Routing, shares: &[&str], draw: u64) -> Vec<u64> {
     let shares: Vec<_> = shares.iter().map(|text| filter(text)).collect();
     let mut out = Vec::new();
-    routing.local_share_deliveries(&message("t/a", ZERO, false, NOBODY), &shares, Draw(draw), &mut out);
+    routing.forwarded_share_deliveries(
+        NodeId(2),
+        &message("t/a", ZERO, false, NOBODY),
+        &shares,
+        Draw(draw),
+        &mut out,
+    );
     out.into_iter().map(|(conn, _)| conn.0).collect()
 }
 
@@ -91,7 +97,7 @@ fn qos_1_message_from_memory_reaches_members_of_qos_0_only() {
             let (mut here, mut forwarded) = (Vec::new(), Vec::new());
             found.hand_over(&routing, &message, Draw::nth(5, n), &mut here, &mut Vec::new());
             let share = [filter("$share/g/t/#")];
-            routing.local_share_deliveries(&message, &share, Draw::nth(5, n), &mut forwarded);
+            routing.forwarded_share_deliveries(NodeId(2), &message, &share, Draw::nth(5, n), &mut forwarded);
             for (seen, got) in seen.iter_mut().zip([here, forwarded]) {
                 assert_eq!(got.len(), 1);
                 seen.extend(got.iter().map(|(conn, _)| conn.0));
@@ -122,6 +128,24 @@ fn member_is_drawn_from_those_that_are_there_at_hand_over_with_the_qos_they_have
         direct.iter().map(|(conn, _)| conn.0).collect::<Vec<_>>()
     };
     assert_eq!([ZERO, ONE].map(receivers), [[2, 1, 3], [2, 2, 2]]);
+}
+
+#[test]
+fn group_whose_last_member_left_or_raised_its_qos_is_counted() {
+    let mut routing = Routing::new(ME, 4);
+    let shares = ["$share/left/t/#", "$share/raised/t/#", "$share/stayed/t/#"];
+    (1..).zip(shares).for_each(|(conn, share)| routing.apply_local(ConnId(conn), add(share, ZERO, "", conn)));
+    let found = routing.matches("t/a");
+    routing.apply_local(ConnId(1), LocalChange::RemoveAll);
+    routing.apply_local(ConnId(2), add(shares[1], ONE, "", 2));
+    for (qos, deserted) in [(ZERO, 1), (ONE, 2)] {
+        let (message, mut here, mut there) = (message("t/a", qos, false, NOBODY), Vec::new(), Vec::new());
+        assert_eq!(found.hand_over(&routing, &message, Draw(0), &mut here, &mut Vec::new()), deserted);
+        let drops =
+            routing.forwarded_share_deliveries(NodeId(2), &message, &shares.map(filter), Draw(0), &mut there);
+        assert_eq!(drops, ShareDrops { early: 0, deserted });
+        assert_eq!([here.len() as u64, there.len() as u64], [3 - deserted; 2]);
+    }
 }
 
 #[test]
