@@ -79,6 +79,12 @@ pub const CHECKPOINT_MEMTABLE_BYTES: u64 = 1 << 20;
 /// Flushed tables of a group that are merged together. At 20, the index store would slow writes down.
 pub const CHECKPOINT_FLUSHES_PER_MERGE: u8 = 10;
 
+/// Changes that would take this much of a memtable are written as a table, without the journal.
+pub const CHECKPOINT_TABLE_BYTES_MIN: usize = 512 << 10;
+
+/// Tables of a group that await their first merge. Further changes go through the journal, however large.
+pub const CHECKPOINT_UNMERGED_TABLES_MAX: usize = 20;
+
 /// Journals of the index store before it flushes what pins the oldest one.
 pub const CHECKPOINT_JOURNAL_BYTES_MAX: u64 = 64 << 20;
 

@@ -13,7 +13,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fjall::compaction::Leveled;
 use fjall::config::{CompressionPolicy, FilterPolicy};
-use fjall::{CompressionType, Database, Keyspace, KeyspaceCreateOptions, PersistMode, Readable};
+use fjall::{
+    CompressionType, Database, Keyspace, KeyspaceCreateOptions, OwnedWriteBatch, PersistMode, Readable,
+};
 use parking_lot::Mutex;
 
 use super::{AppliedMark, Change, CheckpointError, CheckpointStore, CheckpointView, journal_tail};
@@ -21,7 +23,7 @@ use crate::Group;
 use crate::field::u64_at;
 use crate::limits::{
     CHECKPOINT_CACHE_BYTES, CHECKPOINT_FILES_MAX, CHECKPOINT_FLUSHES_PER_MERGE, CHECKPOINT_JOURNAL_BYTES_MAX,
-    CHECKPOINT_MEMTABLE_BYTES,
+    CHECKPOINT_MEMTABLE_BYTES, CHECKPOINT_TABLE_BYTES_MIN, CHECKPOINT_UNMERGED_TABLES_MAX,
 };
 
 /// Name of the key space of pointers.
@@ -35,6 +37,9 @@ const MARK_KEY: &[u8] = &[0];
 
 /// First byte of the key of each record.
 const RECORD_PREFIX: u8 = 1;
+
+/// About what a memtable charges for a record beyond its key and value.
+const RECORD_OVERHEAD_BYTES: usize = 64;
 
 /// Checkpoints on disk.
 pub struct IndexStore {
@@ -175,12 +180,48 @@ impl IndexStore {
         Ok(Slot { generation, keyspace, mark: None })
     }
 
+    fn batch(&self, keyspace: &Keyspace, changes: Vec<Change>) -> OwnedWriteBatch {
+        let mut batch = self.database.batch();
+        for (key, value) in changes {
+            match value {
+                Some(value) => batch.insert(keyspace, record_key(&key), value),
+                None => batch.remove(keyspace, record_key(&key)),
+            }
+        }
+        batch
+    }
+
     fn discard(&self, group: Group, slot: Option<Slot>) -> Result<(), CheckpointError> {
         match slot {
             Some(slot) => self.database.delete_keyspace(slot.keyspace).map_err(failed("remove", group)),
             None => Ok(()),
         }
     }
+}
+
+/// Whether changes are to become a table at once. See: docs/decisions/0079-large-checkpoints-skip-the-journal.md.
+fn skips_journal(keyspace: &Keyspace, changes: &[Change]) -> bool {
+    let bytes =
+        |(key, value): &Change| RECORD_OVERHEAD_BYTES + key.len() + value.as_ref().map_or(0, Vec::len);
+    // Only a write through the journal waits for merges that are behind.
+    changes.iter().map(bytes).sum::<usize>() >= CHECKPOINT_TABLE_BYTES_MIN
+        && keyspace.l0_table_count() < CHECKPOINT_UNMERGED_TABLES_MAX
+}
+
+/// Adds changes and their mark as sorted tables, atomically and durably. As in a batch, the last change of a key counts.
+fn ingest(keyspace: &Keyspace, mark: Option<&AppliedMark>, mut changes: Vec<Change>) -> fjall::Result<()> {
+    changes.sort_by(|(left, _), (right, _)| left.cmp(right));
+    let mut tables = keyspace.start_ingestion()?;
+    if let Some(mark) = mark {
+        tables.write(MARK_KEY, mark.encode())?;
+    }
+    for (key, value) in changes.chunk_by(|(left, _), (right, _)| left == right).filter_map(<[_]>::last) {
+        match value {
+            Some(value) => tables.write(record_key(key), value.as_slice())?,
+            None => tables.write_tombstone(record_key(key))?,
+        }
+    }
+    tables.finish()
 }
 
 fn encode_pointer(generation: u64) -> Vec<u8> {
@@ -240,18 +281,16 @@ impl CheckpointStore for IndexStore {
         if mark.index < current {
             return Err(CheckpointError::Behind { group, index: mark.index, current });
         }
-        let mut batch = self.database.batch().durability(Some(PersistMode::SyncAll));
-        for (key, value) in changes {
-            match value {
-                Some(value) => batch.insert(&slot.keyspace, record_key(&key), value),
-                None => batch.remove(&slot.keyspace, record_key(&key)),
+        if !first && skips_journal(&slot.keyspace, &changes) {
+            ingest(&slot.keyspace, Some(mark), changes).map_err(failed("write", group))?;
+        } else {
+            let mut batch = self.batch(&slot.keyspace, changes).durability(Some(PersistMode::SyncAll));
+            batch.insert(&slot.keyspace, MARK_KEY, mark.encode());
+            if first {
+                batch.insert(&self.pointers, group.to_be_bytes(), encode_pointer(slot.generation));
             }
+            batch.commit().map_err(failed("write", group))?;
         }
-        batch.insert(&slot.keyspace, MARK_KEY, mark.encode());
-        if first {
-            batch.insert(&self.pointers, group.to_be_bytes(), encode_pointer(slot.generation));
-        }
-        batch.commit().map_err(failed("write", group))?;
         state.groups.insert(group, Slot { mark: Some(mark.clone()), ..slot });
         Ok(())
     }
@@ -281,11 +320,13 @@ impl CheckpointStore for IndexStore {
     fn put_chunk(&self, group: Group, records: Vec<(Vec<u8>, Vec<u8>)>) -> Result<(), CheckpointError> {
         let state = self.state.lock();
         let slot = state.installing.get(&group).ok_or(CheckpointError::NotInstalling { group })?;
-        let mut batch = self.database.batch();
-        for (key, value) in records {
-            batch.insert(&slot.keyspace, record_key(&key), value);
-        }
-        batch.commit().map_err(failed("receive", group))
+        let changes: Vec<Change> = records.into_iter().map(|(key, value)| (key, Some(value))).collect();
+        let written = if skips_journal(&slot.keyspace, &changes) {
+            ingest(&slot.keyspace, None, changes)
+        } else {
+            self.batch(&slot.keyspace, changes).commit()
+        };
+        written.map_err(failed("receive", group))
     }
 
     fn commit_install(&self, group: Group, mark: &AppliedMark) -> Result<(), CheckpointError> {

@@ -5,6 +5,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use super::*;
 
+mod tables;
+
 /// A directory that goes with the test.
 struct Directory(PathBuf);
 
