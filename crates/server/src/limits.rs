@@ -377,6 +377,9 @@ pub const SPLIT_WAIT_MAX: Duration = Duration::from_secs(10);
 /// How often the node looks whether it can take clients again.
 pub const ADMISSION_LOOK_EVERY: Duration = Duration::from_millis(100);
 
+/// How often it looks just after its start.
+pub const ADMISSION_LOOK_FIRST: Duration = Duration::from_millis(5);
+
 /// How often it looks while it takes them. It also looks when its lease ends.
 pub const ADMISSION_LOOK_SELDOM: Duration = Duration::from_millis(250);
 

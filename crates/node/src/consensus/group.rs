@@ -318,7 +318,7 @@ impl Group {
         }
         if self.campaign_at.is_some_and(|at| now >= at) {
             self.campaign_at = None;
-            if self.raw.raft.leader_id == 0 && self.raw.raft.state == StateRole::Follower {
+            if self.is_leaderless() {
                 self.campaign();
             }
         }

@@ -14,6 +14,7 @@ use quorate_state::{Control, GroupId, NodeId};
 
 use super::Node;
 use crate::consensus::group::Group;
+use crate::limits::TICK;
 use crate::peer::PeerMessage;
 
 /// A member is caught up when it lacks no more entries than this, and none that is older than a disk may take: a transfer to
@@ -114,6 +115,14 @@ impl Node {
             if (order.first() == Some(&me) && serves) || order.len() == 1 {
                 group.campaign();
             }
+        }
+    }
+
+    /// A new link may complete a majority, and what was asked without it is lost: groups without a leader do not wait for their timeouts.
+    pub(super) fn campaign_where_leaderless(&mut self) {
+        let ranks: Vec<u32> = self.groups.values().map(|group| self.election_rank(group, None)).collect();
+        for (group, rank) in self.groups.values_mut().zip(ranks) {
+            group.campaign_if_leaderless_at(self.now + TICK * rank);
         }
     }
 
@@ -229,11 +238,11 @@ impl Node {
         self.control().map_or(Duty::Full, |control| control.duty(self.id).0)
     }
 
-    /// In which order the survivors campaign for a group when its leader's links are reset: 0 at once, each next one three
+    /// In which order the survivors campaign for a group that has lost its leader, or has none: 0 at once, each next one three
     /// ticks later, so that they do not split the vote. Those that are to lead nothing come later, and a replica that lags comes last.
-    pub(super) fn election_rank(&self, group: &Group, lost: NodeId) -> u32 {
+    pub(super) fn election_rank(&self, group: &Group, lost: Option<NodeId>) -> u32 {
         let mut order = self.leaders_of(group);
-        order.retain(|node| *node != lost && (*node == self.id || self.peers_up.contains(node)));
+        order.retain(|node| Some(*node) != lost && (*node == self.id || self.peers_up.contains(node)));
         order.sort_by_key(|node| !is_to_lead(self.control(), *node));
         let rank = order.iter().take_while(|node| **node != self.id).count();
         // A leader serves nobody until it has applied its log. The others may not know of the lag, so they keep their ranks.
@@ -243,7 +252,7 @@ impl Node {
 
     /// Whether this node is the first to campaign when the leader of the group falls silent; `None` without a leader.
     pub(super) fn is_heir(&self, group: &Group) -> Option<bool> {
-        group.leader().map(|leader| leader != self.id && self.election_rank(group, leader) == 0)
+        group.leader().map(|leader| leader != self.id && self.election_rank(group, Some(leader)) == 0)
     }
 
     /// Tells each group whether this node is its heir. Without a leader, it stays as it was.

@@ -123,13 +123,15 @@ impl Node {
         self.link_reset(peer);
         self.resync_node(peer);
         self.ask_previous_again(peer);
+        self.campaign_where_leaderless();
     }
 
     pub(super) fn peer_down(&mut self, peer: NodeId, now: Duration) {
         self.note_heirs();
         self.peers_up.remove(&peer);
         self.link_reset(peer);
-        let ranks = self.groups.values().map(|group| self.election_rank(group, peer)).collect::<Vec<_>>();
+        let ranks =
+            self.groups.values().map(|group| self.election_rank(group, Some(peer))).collect::<Vec<_>>();
         for (group, rank) in self.groups.values_mut().zip(ranks) {
             group.peer_unreachable(peer);
             group.leader_lost(peer, limits::TICK * rank, now);

@@ -3,7 +3,7 @@
 //! Owns: the task that updates `clients::admission`. Does not: open sockets; each listener follows by itself.
 //! Invariants: a node that has just started opens them when it is ready; later only what holds for all clients shuts them, never one group
 //! without a leader. A client whose CONNECT was underway when they were shut is closed without CONNACK, see `quorate_node::client`.
-//! Limits: `ADMISSION_LOOK_EVERY`, `ADMISSION_LOOK_SELDOM`, `ADMISSION_START_WAIT`. See: docs/operations/failure-behaviour.md.
+//! Limits: `ADMISSION_LOOK_*`, `ADMISSION_START_WAIT`. See: docs/operations/failure-behaviour.md.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,8 +11,11 @@ use std::time::Duration;
 use quorate_api::Readiness;
 use tokio::time::timeout;
 
+use crate::clients::admission::Shut;
 use crate::inbox::question::{Question, ask_own};
-use crate::limits::{ADMISSION_LOOK_EVERY, ADMISSION_LOOK_SELDOM, ADMISSION_START_WAIT};
+use crate::limits::{
+    ADMISSION_LOOK_EVERY, ADMISSION_LOOK_FIRST, ADMISSION_LOOK_SELDOM, ADMISSION_START_WAIT,
+};
 use crate::process::clock::until_beat;
 use crate::watch::health::Health;
 use crate::watch::token_secrets;
@@ -21,6 +24,7 @@ use crate::watch::token_secrets;
 pub async fn watch(health: Arc<Health>) {
     let mut departure = health.drain.departure.subscribe();
     let mut leased_at = None;
+    let begun = health.clock.now();
     loop {
         if !health.admission.has_started() {
             let readiness = health.judge(ask_own(&health.inbox, Question::Readiness).await);
@@ -37,6 +41,9 @@ pub async fn watch(health: Arc<Health>) {
         health.admission.set(shut);
         let leased_for = health.lease.state.read().until.saturating_sub(health.clock.now());
         let pause = match shut {
+            // Most starts take a few commits; a long one costs no more than any other wait.
+            Some(Shut::Starting) => (health.clock.now().saturating_sub(begun) / 8)
+                .clamp(ADMISSION_LOOK_FIRST, ADMISSION_LOOK_EVERY),
             Some(_) => until_beat(ADMISSION_LOOK_EVERY),
             None => until_beat(ADMISSION_LOOK_SELDOM).min(leased_for),
         };

@@ -83,6 +83,19 @@ impl Group {
         }
     }
 
+    /// Campaigns at that time, if there is no leader now and none then.
+    pub fn campaign_if_leaderless_at(&mut self, at: Duration) {
+        if self.is_leaderless() {
+            self.campaign_at = Some(at);
+        }
+    }
+
+    /// A candidate does not count: another campaign would throw away the votes that it awaits.
+    pub(super) fn is_leaderless(&self) -> bool {
+        let raft = &self.raw.raft;
+        raft.leader_id == 0 && matches!(raft.state, StateRole::Follower | StateRole::PreCandidate)
+    }
+
     /// From now on this replica votes for nobody who lacks this committed entry, and does not become leader while it lacks it itself: it
     /// may have been among those that made it committed, and have lost it.
     pub fn elect_none_without(&mut self, committed: Position) {

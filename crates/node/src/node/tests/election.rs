@@ -1,4 +1,4 @@
-//! Leaders that fall silent while their links stay up.
+//! Leaders that fall silent while their links stay up, and links that come up.
 
 use super::*;
 use crate::limits::{ELECTION_TICKS, HEIR_JITTER_TICKS};
@@ -37,4 +37,34 @@ fn silent_leader_is_replaced_by_one_election_and_not_by_two_that_split_the_votes
             assert_eq!(after[&group].1, term + elections, "seed {seed}, group {group}");
         }
     }
+}
+
+#[test]
+fn first_campaigns_that_were_lost_are_repeated_without_an_election_timeout() {
+    for (seed, absent) in (1..=8).zip([None, Some(1), Some(2), Some(3)].into_iter().cycle()) {
+        let mut world = World::with_seed(3, seed);
+        world.network.clear();
+        absent.into_iter().for_each(|node| world.kill(node));
+        let (begun, witness) = (world.now, NodeId(if absent == Some(1) { 2 } else { 1 }));
+        let before = world.leaders(witness);
+        world.until("leaders", |world| world.leaders(witness).values().all(|(leader, _)| leader.is_some()));
+        assert!(world.now - begun <= limits::TICK * 3, "without {absent:?}: {:?}", world.now - begun);
+        for (group, (_, term)) in world.leaders(witness) {
+            assert_eq!(term, before[&group].1 + 1, "without {absent:?}, group {group}");
+        }
+    }
+}
+
+#[test]
+fn link_that_comes_up_deposes_no_leader() {
+    let mut world = World::new(3);
+    world.until("ready", World::ready);
+    let before = world.leaders(NodeId(3));
+    for event in [Event::PeerDown, Event::PeerUp] {
+        world.event(NodeId(1), event(NodeId(2)));
+        world.event(NodeId(2), event(NodeId(1)));
+    }
+    let later = world.now + Duration::from_secs(2);
+    world.until("later", |world| world.now >= later);
+    assert_eq!(world.leaders(NodeId(3)), before);
 }
