@@ -26,6 +26,12 @@ use crate::status::metrics::Metrics;
 /// How often the log is looked at.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
+/// How often it is looked at just after a segment went. A log that grows by two segments between looks runs out of files to reuse.
+const LOOK_SOON: Duration = Duration::from_millis(25);
+
+/// For how long.
+const LOOK_SOON_FOR: Duration = Duration::from_secs(1);
+
 /// How long a group may take to move its checkpoint on.
 const CHECKPOINT_WAIT: Duration = Duration::from_secs(20);
 
@@ -72,6 +78,7 @@ impl Compaction {
     pub fn run(self, stop: &Receiver<()>) {
         let mut waiting_since: Option<Instant> = None;
         let mut swept = Instant::now();
+        let mut last_went: Option<Instant> = None;
         loop {
             let went = match self.look(&mut waiting_since) {
                 Ok(went) => went,
@@ -81,7 +88,14 @@ impl Compaction {
                 self.sweep();
                 swept = Instant::now();
             }
-            let pause = if went { Duration::ZERO } else { LOOK_EVERY };
+            let pause = if went {
+                last_went = Some(Instant::now());
+                Duration::ZERO
+            } else if last_went.is_some_and(|at| at.elapsed() < LOOK_SOON_FOR) {
+                LOOK_SOON
+            } else {
+                LOOK_EVERY
+            };
             match stop.recv_timeout(pause) {
                 Err(RecvTimeoutError::Timeout) => (),
                 Ok(()) | Err(RecvTimeoutError::Disconnected) => return,
