@@ -73,13 +73,8 @@ impl Retained {
 
     /// Stores a message; returns the one it replaces.
     pub(crate) fn put(&mut self, topic: &str, message: RetainedMessage) -> Option<RetainedMessage> {
-        let before = self.insert(topic, message);
-        self.dirty.put(topic.into(), before.is_some());
-        before
-    }
-
-    fn insert(&mut self, topic: &str, message: RetainedMessage) -> Option<RetainedMessage> {
         let before = self.topics.insert(topic.into(), message);
+        self.dirty.put(topic.into(), before.is_some());
         if let Some(before) = before {
             self.cancel_timer(topic, before.expires);
         }
@@ -209,7 +204,26 @@ impl Retained {
         })
     }
 
-    pub(crate) fn restore(&mut self, topic: &str, content: &Bytes) -> Result<LogIndex, DecodeError> {
+    /// From all topics of a checkpoint. They are sorted, so this searches for none of them, and fills the nodes of the tree.
+    pub(crate) fn restore(topics: Vec<(Box<str>, RetainedMessage)>) -> Self {
+        let mut retained = Retained { topics: topics.into_iter().collect(), ..Retained::default() };
+        retained.timers = retained.expiring();
+        retained
+    }
+
+    fn expiring(&self) -> BTreeSet<(Expires, Box<str>)> {
+        let expiring = self.topics.iter().filter(|(_, message)| message.expires != Expires::NEVER);
+        expiring.map(|(topic, message)| (message.expires, topic.clone())).collect()
+    }
+
+    /// Panics when an invariant does not hold.
+    pub(crate) fn check(&self) {
+        assert_eq!(self.expiring(), self.timers, "every message that expires has a timer, and no other");
+    }
+}
+
+impl RetainedMessage {
+    pub(crate) fn of_record(topic: &str, content: &Bytes) -> Result<(Box<str>, Self), DecodeError> {
         let mut reader = Reader::new(content);
         let message =
             MessageRef { index: LogIndex(reader.u64()?), offset: reader.u32()?, bytes: reader.u32()? };
@@ -218,20 +232,9 @@ impl Retained {
         if topic_name(topic).is_none() {
             return Err(DecodeError::Topic { at: 0 });
         }
-        self.insert(topic, RetainedMessage { message, expires });
-        Ok(message.index)
+        Ok((topic.into(), RetainedMessage { message, expires }))
     }
 
-    /// Panics when an invariant does not hold.
-    pub(crate) fn check(&self) {
-        let expiring = self.topics.iter().filter(|(_, message)| message.expires != Expires::NEVER);
-        let expiring: BTreeSet<_> =
-            expiring.map(|(topic, message)| (message.expires, topic.clone())).collect();
-        assert_eq!(expiring, self.timers, "every message that expires has a timer, and no other");
-    }
-}
-
-impl RetainedMessage {
     fn encode(&self) -> Vec<u8> {
         let mut out = BytesMut::with_capacity(20);
         out.put_u64_le(self.message.index.0);

@@ -119,7 +119,9 @@ pub fn members(groups: &[RestoredGroup], own: NodeId) -> BTreeSet<(String, Strin
     };
     let index = LogIndex(control.checkpoint.index);
     // A checkpoint that does not decode ends the start a little later.
-    let Ok(control) = Control::restore(index, control.records.clone()) else { return BTreeSet::new() };
+    let Ok(control) = Control::restore_without_routes(index, &control.records) else {
+        return BTreeSet::new();
+    };
     let others =
         control.nodes().filter(|(record, status)| record.id != own && *status != NodeStatus::Removed);
     others.map(|(record, _)| (record.name.to_string(), record.peer.to_string())).collect()

@@ -112,10 +112,25 @@ impl Control {
         let (_, meta) = first.ok_or(RestoreError::HeadMissing)?;
         let mut control = Self::from_meta(&meta)?;
         control.state.applied = applied;
+        let mut routes = Vec::new();
         for (key, content) in records {
-            control.restore_record(&key, &content)?;
+            if is_route(&key) {
+                routes.push(route_of(&key, &content)?);
+            } else {
+                control.restore_record(&key, &content)?;
+            }
         }
+        // They are sorted, so this searches for none of them, and fills the nodes of the tree.
+        control.routes = routes.into_iter().collect();
         Ok(control)
+    }
+
+    /// As [`Control::restore`], for a look at the nodes: routes are nearly all of a large checkpoint.
+    pub fn restore_without_routes(
+        applied: LogIndex,
+        records: &[(Bytes, Bytes)],
+    ) -> Result<Self, RestoreError> {
+        Self::restore(applied, records.iter().filter(|(key, _)| !is_route(key)).cloned())
     }
 
     fn meta(&self) -> Vec<u8> {
@@ -166,13 +181,6 @@ impl Control {
                 let voters = voters_of(content).map_err(bad)?;
                 self.placement.insert(GroupId(key.u32()?), voters);
             }
-            kind::ROUTES => {
-                let targets = targets_of(content).map_err(bad)?;
-                let filter = Text::parse(key.text()?).ok();
-                let filter = filter.and_then(|filter| TopicFilter::new(filter).ok());
-                let filter = filter.ok_or(RestoreError::Key { kind: key.kind() })?;
-                self.routes.insert(filter, targets);
-            }
             kind::LISTENERS => {
                 let listeners = listeners_of(content).map_err(bad)?;
                 self.listeners.insert(NodeId(key.u64()?), listeners);
@@ -194,6 +202,17 @@ impl Control {
         }
         key.done()
     }
+}
+
+fn is_route(key: &[u8]) -> bool {
+    key.first() == Some(&kind::ROUTES)
+}
+
+fn route_of(key: &[u8], content: &Bytes) -> Result<(TopicFilter, Targets), RestoreError> {
+    let mut key = KeyReader::new(key)?;
+    let targets = targets_of(content).map_err(key.content())?;
+    let filter = Text::parse(key.text()?).ok().and_then(|filter| TopicFilter::new(filter).ok());
+    Ok((filter.ok_or(RestoreError::Key { kind: kind::ROUTES })?, targets))
 }
 
 fn cluster_config(reader: &mut Reader<'_>) -> Result<(ClusterConfig, NodeId, u32), DecodeError> {

@@ -22,6 +22,7 @@ use crate::partition::{NO_ROUTE, Partition};
 use crate::queue::Queue;
 use crate::record::{Key, KeyReader, RECORD_VERSION, RestoreError, kind};
 use crate::resource::Mark;
+use crate::retained::{Retained, RetainedMessage};
 use crate::session::{Session, dirty};
 use crate::session_subscriptions::Subscription;
 use crate::share::Share;
@@ -170,9 +171,16 @@ impl Partition {
         if records.peek().is_none_or(|(key, _)| **key != *meta_key()) {
             return Err(RestoreError::HeadMissing);
         }
+        let mut retained = Vec::new();
         for (key, content) in records {
-            partition.restore_record(&key, &content)?;
+            let mut key = KeyReader::new(&key)?;
+            if key.kind() == kind::RETAINED {
+                retained.push(RetainedMessage::of_record(key.text()?, &content).map_err(key.content())?);
+            } else {
+                partition.restore_record(key, &content)?;
+            }
         }
+        partition.retained = Retained::restore(retained);
         partition.recount()?;
         Ok(partition)
     }
@@ -207,8 +215,7 @@ impl Partition {
         reader.done().map_err(bad)
     }
 
-    fn restore_record(&mut self, key: &Bytes, content: &Bytes) -> Result<(), RestoreError> {
-        let mut key = KeyReader::new(key)?;
+    fn restore_record(&mut self, mut key: KeyReader<'_>, content: &Bytes) -> Result<(), RestoreError> {
         let bad = key.content();
         match key.kind() {
             kind::META => self.restore_meta(content)?,
@@ -253,10 +260,6 @@ impl Partition {
                 let session = self.owner_of(kind::QUEUE_BLOCK, SessionId(key.u64()?))?;
                 key.u64()?;
                 session.queue.restore_block(content).map_err(bad)?;
-            }
-            kind::RETAINED => {
-                let index = self.retained.restore(key.text()?, content).map_err(bad)?;
-                self.live.add(index, 1);
             }
             kind::DUE_WILL => self.due_wills.restore(WillId(key.u64()?), content).map_err(bad)?,
             kind::LEAVING_WILL => self.leaving.restore(WillId(key.u64()?), content).map_err(bad)?,
@@ -331,6 +334,7 @@ impl Partition {
         self.due_wills.iter().for_each(|(_, will)| self.live.add(will.message.index, 1));
         self.displaced.wills().for_each(|will| self.live.add(will.message.index, 1));
         self.parted.messages().for_each(|message| self.live.add(message.index, 1));
+        self.retained.iter().for_each(|(_, retained)| self.live.add(retained.message.index, 1));
         self.taken.restored();
         self.owed = self.count_owed();
         self.shares.is_sound()?;
