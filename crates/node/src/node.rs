@@ -311,7 +311,7 @@ impl Node {
         self.beat.note(&event, now);
         match event {
             Event::Tick => self.tick(now),
-            Event::WallClock(wall) => self.wall_clock.read(wall, now),
+            Event::WallClock(wall) => self.wall_clock_read(wall),
             Event::PeerUp(peer) => self.peer_up(peer),
             Event::PeerDown(peer) => self.peer_down(peer, now),
             Event::PeerRefused(peer) => self.peer_refused(peer, now),

@@ -27,11 +27,6 @@ pub(super) struct WallClock {
 }
 
 impl WallClock {
-    /// It was read now.
-    pub(super) fn read(&mut self, wall: WallTime, now: Duration) {
-        self.read = Some((wall, now));
-    }
-
     fn now(&self, now: Duration) -> Option<WallTime> {
         let (WallTime(wall), at) = self.read?;
         let passed = i64::try_from(now.saturating_sub(at).as_millis()).unwrap_or(i64::MAX);
@@ -40,6 +35,13 @@ impl WallClock {
 }
 
 impl Node {
+    /// The shell has read the wall clock. Peers whose links came up before the first reading have been told nothing yet.
+    pub(super) fn wall_clock_read(&mut self, wall: WallTime) {
+        if self.wall_clock.read.replace((wall, self.now)).is_none() {
+            self.peers_up.clone().into_iter().for_each(|peer| self.tell_times(peer));
+        }
+    }
+
     /// What the wall clock shows, if the cluster's level lets it count. After a start, control may not have come to that level again when
     /// groups need the clock; what was written of the clock says then that it had been there.
     pub(super) fn wall_time(&self) -> Option<WallTime> {
