@@ -88,3 +88,18 @@ fn limits_that_were_set_outlive_a_checkpoint() {
     assert_eq!(restored.config().subscriptions_per_session_max, 7);
     assert_eq!(restored.hash(), group.machine.hash());
 }
+
+#[test]
+fn publisher_is_refused_from_the_first_byte_beyond_a_queues_limit() {
+    for (missing, queued) in [(0, 2), (1, 1)] {
+        let mut group = with(|config| config.overflow = Overflow::RejectPublisher);
+        group.offline_subscriber("c");
+        group.one(publish("t/x", "a"));
+        let bytes = group.machine.counts().queued_bytes;
+        set(&mut group, |limits| limits.queue_bytes_max = 2 * bytes - missing);
+        let effects = group.one(publish("t/x", "b"));
+        assert_eq!(group.machine.counts().queued_messages, queued);
+        assert_eq!(replies(&effects).len() as u64, missing, "only a refusal is answered");
+        assert_eq!(drops(&effects), []);
+    }
+}
