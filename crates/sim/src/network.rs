@@ -12,6 +12,9 @@ use quorate_state::Incarnation;
 
 use crate::random::Random;
 
+/// How much later a frame can arrive, even in a calm run.
+pub const RETRANSMISSION_MS_MAX: u64 = 250;
+
 /// A direction of a link whose other end has not been heard for so long is given up.
 pub const IDLE_MAX: Duration = Duration::from_secs(6);
 
@@ -114,7 +117,7 @@ impl Network {
     pub fn arrival(&mut self, frame: &Frame, now: Duration, hurried: bool, random: &mut Random) -> Duration {
         let base = random.between(self.delay_max / 10, self.delay_max);
         // Now and then a frame takes much longer: a retransmission.
-        let late = if random.permille(4) { random.millis(20, 250) } else { Duration::ZERO };
+        let late = if random.permille(4) { random.millis(20, RETRANSMISSION_MS_MAX) } else { Duration::ZERO };
         let mut at = now + base + late;
         if hurried {
             return at;

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Broken;
 use super::subscriptions::{Span, Subscriptions};
+use crate::network::RETRANSMISSION_MS_MAX;
 use crate::oracle::{Event, History, MessageId, Topic};
 
 /// In a calm run a message takes less than this.
@@ -69,7 +70,7 @@ fn check_calm(
                 continue;
             }
             // A client may leave before a slow commit (D2), or before the message has reached the front of its queue.
-            let due = acked.max(backlog_ends(history, sent, client, acked));
+            let due = acked.max(backlog_ends(history, sent, client, *id, acked));
             let until = span.until.max(due + NEXT_WITHIN);
             if subscriptions.certainly(client, fits, Span { until, ..span }) {
                 let what = format!("client {client} was subscribed but never got {id:?}");
@@ -80,14 +81,19 @@ fn check_calm(
     Ok(())
 }
 
-/// When a client got the last message that may have been queued ahead of one that was acknowledged at `acked`.
+/// When a client got the last message that may have been queued ahead of `missed`, which was acknowledged at `acked`.
 fn backlog_ends(
     history: &History,
     sent: &BTreeMap<MessageId, Publish>,
     client: u32,
+    missed: MessageId,
     acked: Duration,
 ) -> Duration {
-    let is_ahead = |id| sent.get(&id).is_some_and(|publish| publish.first <= acked);
+    let is_ahead = |id: MessageId| {
+        // Other publishers can overtake it while it is forwarded to the client's node.
+        let lead_ms = if id.publisher == missed.publisher { 0 } else { RETRANSMISSION_MS_MAX };
+        sent.get(&id).is_some_and(|publish| publish.first <= acked + Duration::from_millis(lead_ms))
+    };
     let last = history.entries.iter().rfind(|entry| {
         let Event::Delivered(delivery) = &entry.event else { return false };
         delivery.client == client
@@ -125,6 +131,24 @@ mod tests {
         };
         assert_eq!(judged(1520), Ok(()));
         assert!(judged(1700).is_err(), "its queue had room for the next message");
+    }
+
+    #[test]
+    fn only_other_publishers_overtake_a_forwarded_message_and_only_briefly() {
+        let judged = |publisher, sent_at_ms| {
+            let mut history = record(vec![connecting(1), subscribing(), subscribed(), sent(1), acked(1)]);
+            (history.calm, history.clients[0].durable) = (true, false);
+            let (mut publish, mut delivery) = (sent(2), delivery(1, 2, 7));
+            let Event::PublishSent { id, .. } = &mut publish else { unreachable!() };
+            id.publisher = publisher;
+            delivery.id = Some(*id);
+            for (at_ms, event) in [(sent_at_ms, publish), (1500, Event::Delivered(delivery)), (1520, lost(1))]
+            {
+                history.push(Duration::from_millis(at_ms), event);
+            }
+            check(&history).is_ok()
+        };
+        assert_eq!([judged(2, 200), judged(1, 200), judged(2, 400)], [true, false, false]);
     }
 
     #[test]
