@@ -281,6 +281,7 @@ impl CheckpointStore for IndexStore {
         if mark.index < current {
             return Err(CheckpointError::Behind { group, index: mark.index, current });
         }
+        // A first checkpoint also sets the pointer, and only a batch is atomic across key spaces.
         if !first && skips_journal(&slot.keyspace, &changes) {
             ingest(&slot.keyspace, Some(mark), changes).map_err(failed("write", group))?;
         } else {
