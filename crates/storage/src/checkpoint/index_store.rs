@@ -200,7 +200,7 @@ impl IndexStore {
 }
 
 /// Whether changes are to become a table at once. See: docs/decisions/0079-large-checkpoints-skip-the-journal.md.
-fn skips_journal(keyspace: &Keyspace, changes: &[Change]) -> bool {
+pub(super) fn skips_journal(keyspace: &Keyspace, changes: &[Change]) -> bool {
     let bytes =
         |(key, value): &Change| RECORD_OVERHEAD_BYTES + key.len() + value.as_ref().map_or(0, Vec::len);
     // Only a write through the journal waits for merges that are behind.
@@ -209,7 +209,11 @@ fn skips_journal(keyspace: &Keyspace, changes: &[Change]) -> bool {
 }
 
 /// Adds changes and their mark as sorted tables, atomically and durably. As in a batch, the last change of a key counts.
-fn ingest(keyspace: &Keyspace, mark: Option<&AppliedMark>, mut changes: Vec<Change>) -> fjall::Result<()> {
+pub(super) fn ingest(
+    keyspace: &Keyspace,
+    mark: Option<&AppliedMark>,
+    mut changes: Vec<Change>,
+) -> fjall::Result<()> {
     changes.sort_by(|(left, _), (right, _)| left.cmp(right));
     let mut tables = keyspace.start_ingestion()?;
     if let Some(mark) = mark {

@@ -1,7 +1,8 @@
 //! Large changes, which become tables without the journal.
 
 use super::*;
-use crate::limits::CHECKPOINT_TABLE_BYTES_MIN;
+use crate::checkpoint::index_store::{ingest, skips_journal};
+use crate::limits::{CHECKPOINT_TABLE_BYTES_MIN, CHECKPOINT_UNMERGED_TABLES_MAX};
 use crate::random::Random;
 
 /// Makes any change a large one.
@@ -29,6 +30,38 @@ fn large_change_is_not_journaled_and_is_not_undone_by_the_journal() {
     let (records, found) = state(&IndexStore::open(&directory.0).unwrap(), 2);
     assert_eq!(records, ["b=new", "ballast=xxxx", "c=old"]);
     assert_eq!(found, Some(mark(6)));
+}
+
+#[test]
+fn large_change_that_cannot_be_written_leaves_the_checkpoint_before_it() {
+    let directory = Directory::new();
+    let store = IndexStore::open(&directory.0).unwrap();
+    store.write(2, &mark(5), vec![set("a", "old")]).unwrap();
+    let before = state(&store, 2);
+    let (tables, away) = (directory.0.join("keyspaces"), directory.0.join("away"));
+    std::fs::rename(&tables, &away).unwrap();
+    store.write(2, &mark(6), vec![ballast(), set("a", "new")]).unwrap_err();
+    std::fs::rename(&away, &tables).unwrap();
+    assert_eq!(state(&store, 2), before);
+    drop(store);
+    assert_eq!(state(&IndexStore::open(&directory.0).unwrap(), 2), before);
+}
+
+#[test]
+fn large_changes_return_to_the_journal_while_merges_are_behind() {
+    let directory = Directory::new();
+    let database = fjall::Database::builder(&directory.0).open().unwrap();
+    let never = std::sync::Arc::new(fjall::compaction::Leveled::default().with_l0_threshold(u8::MAX));
+    let options = || fjall::KeyspaceCreateOptions::default().compaction_strategy(never);
+    let keyspace = database.keyspace("unmerged", options).unwrap();
+    let (large, mut tables) = ([ballast()], 0);
+    while skips_journal(&keyspace, &large) {
+        // The first tables may move to empty levels without a merge.
+        assert!(tables < 2 * CHECKPOINT_UNMERGED_TABLES_MAX, "tables pile up");
+        ingest(&keyspace, Some(&mark(1)), vec![set("a", "a")]).unwrap();
+        tables += 1;
+    }
+    assert!(tables >= CHECKPOINT_UNMERGED_TABLES_MAX, "{tables}");
 }
 
 /// Unsorted, and with repeated keys.
