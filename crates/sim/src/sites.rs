@@ -114,7 +114,7 @@ impl Sites {
             links: links::Links::default(),
             subscribers: Default::default(),
             fill: fill::Fill::default(),
-            operator: operator::Operator::new(&mut random, mutant),
+            operator: operator::Operator::new(&mut random, shape.waits_for_both, mutant),
             judge: judge::Judge::default(),
             broken: None,
             random,

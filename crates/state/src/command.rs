@@ -15,7 +15,7 @@ use crate::ids::{
 };
 use crate::once::Once;
 use crate::resource::{MessageClaim, ResourceEvent};
-use crate::site::{SiteCommand, Takeover};
+use crate::site::{MirrorEpoch, SiteCommand, Takeover};
 
 /// All that a leader put into one entry: the commands of several streams under one stamp.
 #[derive(Clone, PartialEq, Debug)]
@@ -63,6 +63,8 @@ pub enum LeaderCommand {
     },
     /// This site's reign begins. Only in an entry whose context says so. Not before level 3.
     Takeover(Box<Takeover>),
+    /// Control's rule about waiting for the standby. An older one than the group has changes nothing. Not before level 3.
+    Mirror(MirrorEpoch),
 }
 
 /// An application message as replicated: what is stored once and delivered many times.

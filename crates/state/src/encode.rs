@@ -20,6 +20,7 @@ use crate::ids::{
 use crate::once::Once;
 use crate::reply::{expiry, owner, put_expiry, put_owner};
 use crate::resource::{MessageClaim, ResourceEvent};
+use crate::site::MirrorEpoch;
 use crate::site::Origin;
 use crate::subscription_list::{put_subscribe_filter, subscribe_filter};
 use crate::wire::{DecodeError, Reader, put_count, put_optional_u32, put_text, qos_bits, qos_of_bits};
@@ -1115,6 +1116,7 @@ const LEADER_OUTBOX_APPLIED: u8 = 1;
 const LEADER_TICK: u8 = 2;
 const LEADER_NODE_LOST: u8 = 3;
 const LEADER_TAKEOVER: u8 = 4;
+const LEADER_MIRROR: u8 = 5;
 
 impl LeaderCommand {
     pub(crate) fn encode(&self, out: &mut BytesMut) {
@@ -1127,6 +1129,10 @@ impl LeaderCommand {
             Self::Takeover(takeover) => {
                 out.put_u8(LEADER_TAKEOVER);
                 takeover.to_bytes().put(out);
+            }
+            Self::Mirror(epoch) => {
+                out.put_u8(LEADER_MIRROR);
+                out.put_u64_le(epoch.0);
             }
             Self::Tick => out.put_u8(LEADER_TICK),
             Self::NodeLost { node, incarnation } => {
@@ -1145,6 +1151,7 @@ impl LeaderCommand {
             }
             LEADER_TICK => Ok(Self::Tick),
             LEADER_TAKEOVER => field(reader).map(Self::Takeover),
+            LEADER_MIRROR => Ok(Self::Mirror(MirrorEpoch(reader.u64()?))),
             LEADER_NODE_LOST => {
                 Ok(Self::NodeLost { node: NodeId(reader.u64()?), incarnation: Incarnation(reader.u64()?) })
             }

@@ -12,6 +12,7 @@ use crate::command::AdvertisedListener;
 use crate::config::SessionLimits;
 use crate::control::History;
 use crate::ids::{FillId, GroupId, Incarnation, LogIndex, NodeId, SiteId, SiteTerm, StreamSeq, Timestamp};
+use crate::site::MirrorEpoch;
 use crate::wire::{DecodeError, put_count};
 
 /// A value with one encoding.
@@ -119,7 +120,19 @@ macro_rules! newtypes {
 }
 
 integers!(u8, u32, u64);
-newtypes!(FillId, GroupId, History, Incarnation, LogIndex, NodeId, SiteId, SiteTerm, StreamSeq, Timestamp);
+newtypes!(
+    FillId,
+    GroupId,
+    History,
+    Incarnation,
+    LogIndex,
+    MirrorEpoch,
+    NodeId,
+    SiteId,
+    SiteTerm,
+    StreamSeq,
+    Timestamp
+);
 fields!(AdvertisedListener { name, address });
 
 impl Field for bool {

@@ -131,7 +131,7 @@ pub(crate) fn apply_batch(
         match item {
             // A standby's groups tell each other nothing. These were proposed before the site's reign had ended.
             Ok(Item::Segment(SegmentView { stream: StreamId::Group(_), .. }))
-            | Ok(Item::Leader(LeaderCommand::OutboxApplied { .. }))
+            | Ok(Item::Leader(LeaderCommand::OutboxApplied { .. } | LeaderCommand::Mirror(_)))
                 if !shares => {}
             Ok(Item::Segment(segment)) => apply_segment(machine, index, segment, effects),
             // A backup needs what is there. The leader says it again when the hold has ended.
@@ -145,6 +145,11 @@ pub(crate) fn apply_batch(
                 machine.node_lost(node, incarnation, effects);
             }
             Ok(Item::Leader(LeaderCommand::Takeover(takeover))) => machine.taken_over(&takeover, effects),
+            Ok(Item::Leader(LeaderCommand::Mirror(epoch))) => {
+                if let Some(trail) = &mut machine.group_state().trail {
+                    trail.progress.mirror = epoch.max(trail.progress.mirror);
+                }
+            }
             Err(_) => break,
         }
     }

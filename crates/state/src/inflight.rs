@@ -21,6 +21,9 @@ use crate::wire::{DecodeError, Reader, put_count};
 /// How many packet identifiers there are.
 const PACKET_IDS: u64 = 65_535;
 
+/// The golden section of them: repeated skips stay as far apart as they can. Two skips of a half would end where the first began.
+const PACKET_IDS_SKIPPED: u64 = 25_033;
+
 /// One unacknowledged message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct InflightMessage {
@@ -148,9 +151,9 @@ impl Inflight {
         message
     }
 
-    /// Leaves out half of all packet identifiers.
+    /// Leaves out many packet identifiers.
     pub(crate) fn skip_packet_ids(&mut self) {
-        self.next_cursor += PACKET_IDS / 2;
+        self.next_cursor += PACKET_IDS_SKIPPED;
     }
 
     /// Whether the cursor's packet identifier is in use: by a message at least one whole round behind.

@@ -31,7 +31,7 @@ pub use fill::FillPiece;
 pub use origin::Origin;
 pub use places::Location;
 pub use rest::{RestMessage, RestReader};
-pub use standing::{Partner, Role, SiteCommand, Standing};
+pub use standing::{MirrorEpoch, Partner, Role, SiteCommand, Standing};
 
 /// How a reign began.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -155,6 +155,8 @@ pub struct Progress {
     pub bytes: u64,
     /// The stamp of its last entry.
     pub time: Timestamp,
+    /// Whether its answers wait for the standby.
+    pub mirror: MirrorEpoch,
 }
 
 /// What another group must have done before an entry can be followed.
@@ -173,7 +175,7 @@ fields!(SharedEntry { term, turn, opening, data });
 variants!(Step { 1 => Turn { term, turn }, 2 => Follow { position, term, turn, opening }, 3 => Fill { fill, number } });
 fields!(Takeover { term, start, return_ms, is_whole, limits, history });
 variants!(Mode { 0 => Writing, 1 => Following, 2 => Filling(pieces) });
-fields!(Progress { mode, fill, reign, position, bytes, time });
+fields!(Progress { mode, fill, reign, position, bytes, time, mirror });
 
 impl SiteTerm {
     /// The term after this one.
@@ -210,8 +212,11 @@ pub fn needs(data: &Bytes) -> impl Iterator<Item = Need> {
             StreamId::Node(..) => None,
         },
         Item::Leader(LeaderCommand::OutboxApplied { to, seq }) => Some(Need::Taken(to, seq)),
-        Item::Leader(LeaderCommand::Tick | LeaderCommand::NodeLost { .. } | LeaderCommand::Takeover(_)) => {
-            None
-        }
+        Item::Leader(
+            LeaderCommand::Tick
+            | LeaderCommand::NodeLost { .. }
+            | LeaderCommand::Takeover(_)
+            | LeaderCommand::Mirror(_),
+        ) => None,
     })
 }

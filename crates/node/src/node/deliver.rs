@@ -40,7 +40,11 @@ impl Node {
             return;
         }
         let key = (group, deliver.session);
-        if self.pace.is_postponed(key) || !self.may_read(group, &deliver) {
+        let is_postponed = self.pace.is_postponed(key);
+        if !is_postponed && self.hold_for_standby(group, &deliver) {
+            return;
+        }
+        if is_postponed || !self.may_read(group, &deliver) {
             return self.pace.postpone(key, deliver.seq);
         }
         let identifiers = self
@@ -102,6 +106,9 @@ impl Node {
                 self.pace.step_left = self.pace.step_left.saturating_sub(some.len() as u64);
                 from = some.last().map(|last| DeliverySeq(last.seq.0 + 1));
                 some.into_iter().for_each(|deliver| self.deliver(group, deliver));
+            }
+            if !self.pace.is_postponed((group, session)) {
+                self.forget_confirmed(group, session);
             }
         }
     }
@@ -208,7 +215,7 @@ impl Node {
     }
 
     /// What a partition that this node leads has; nothing if it leads it not.
-    fn read_led<T: Default>(&self, group: GroupId, read: impl FnOnce(&Partition) -> T) -> T {
+    pub(super) fn read_led<T: Default>(&self, group: GroupId, read: impl FnOnce(&Partition) -> T) -> T {
         let led = self.groups.get(&group).filter(|group| group.is_leading());
         led.and_then(|group| group.machine().partition()).map(read).unwrap_or_default()
     }
@@ -253,7 +260,7 @@ impl DeliveryPace {
     }
 
     /// A new connection counts from 1 again, and a resync goes back: the lower number covers both.
-    fn postpone(&mut self, session: SessionKey, seq: DeliverySeq) {
+    pub(super) fn postpone(&mut self, session: SessionKey, seq: DeliverySeq) {
         match self.postponed.entry(session) {
             Entry::Occupied(mut first) => *first.get_mut() = seq.min(*first.get()),
             Entry::Vacant(place) => {

@@ -1,7 +1,7 @@
 //! A node's part in one of two sites: its links to the other one, and what it hears there.
 //!
 //! Owns: reports, and whom to believe. Does not: change roles (`role`), grant or hold the site's lease (`lease`), send entries
-//! (`feed`), or take them (`follow`, `fill`).
+//! (`feed`), wait for the standby (`mirror`), or take entries (`follow`, `fill`).
 //! Invariants: only the partner's messages count, and before there is one only those of a single cluster that fits.
 //! Spec: contract D17. See: docs/decisions/0063-second-site.md.
 
@@ -9,6 +9,7 @@ mod feed;
 mod fill;
 mod follow;
 mod lease;
+mod mirror;
 mod role;
 mod status;
 mod wish;
@@ -41,6 +42,7 @@ pub(super) struct Site {
     reported_at: Duration,
     lease: lease::SiteLease,
     feeds: feed::Feeds,
+    held: BTreeMap<GroupId, mirror::Held>,
     following: follow::Following,
     pieces: fill::Pieces,
     steering: role::Steering,
@@ -180,6 +182,7 @@ impl Node {
         if group == CONTROL && self.standing().is_some() {
             self.heed_role(self.now);
         }
+        self.release_held(group);
         if !self.writes(group) {
             self.confirm(group);
             self.tell_marks(group);
@@ -190,7 +193,7 @@ impl Node {
     /// A leadership has ended, or the group has turned: nothing that was under way for it counts.
     pub(super) fn forget_site_work(&mut self, group: GroupId) {
         self.site.following.forget(group);
-        self.site.feeds.forget_held(group);
+        self.site.held.remove(&group);
         if group == CONTROL && !self.leads.contains(&CONTROL) {
             self.site.lease.leads_no_more();
         }

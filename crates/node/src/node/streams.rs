@@ -383,7 +383,7 @@ impl Node {
                     LeaderCommand::NodeLost { node, incarnation } => {
                         self.losses.unproposed.push((node, incarnation));
                     }
-                    LeaderCommand::Tick | LeaderCommand::Takeover(_) => {}
+                    LeaderCommand::Tick | LeaderCommand::Takeover(_) | LeaderCommand::Mirror(_) => {}
                 }
             }
         }

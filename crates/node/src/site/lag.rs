@@ -64,7 +64,15 @@ mod tests {
 
     fn at(position: u64, time: u64) -> Progress {
         let (position, time) = (LogIndex(position), Timestamp(time));
-        Progress { mode: Mode::Following, fill: FillId(1), reign: Reign::default(), position, bytes: 0, time }
+        Progress {
+            mode: Mode::Following,
+            fill: FillId(1),
+            reign: Reign::default(),
+            position,
+            bytes: 0,
+            time,
+            mirror: Default::default(),
+        }
     }
 
     #[test]

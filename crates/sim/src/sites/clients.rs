@@ -5,7 +5,7 @@
 //! Owns: both ends of their connections. Does not: repeat a message; one without an answer may be lost.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::BytesMut;
 use quorate_access::{Policy, WallTime};
@@ -32,11 +32,15 @@ const UNANSWERED_MAX: usize = 8;
 
 const VERSION: ProtocolVersion = ProtocolVersion::V5;
 
-/// When a subscriber next leaves its connection, or makes one.
+const SUBSCRIBER_QOS: [QoS; SUBSCRIBERS] = [QoS::AtLeastOnce, QoS::ExactlyOnce];
+
 #[derive(Default)]
 pub(super) struct Subscriber {
     at: Option<(usize, ConnId)>,
+    /// When it next makes a connection.
     moves_at: Duration,
+    /// Identifiers of QoS 2 messages that it has received. Until the PUBREL, another PUBLISH with one is a repeat [MQTT-4.3.3-10].
+    unreleased: BTreeSet<u16>,
 }
 
 /// What a process keeps for its connections.
@@ -142,7 +146,7 @@ impl Sites {
             }
         }
         for number in 0..SUBSCRIBERS {
-            let Subscriber { at, moves_at } = self.subscribers[number];
+            let Subscriber { at, moves_at, .. } = self.subscribers[number];
             let is_connected = at.is_some_and(|(place, conn)| {
                 self.edge(place).is_some_and(|edge| edge.connections.contains_key(&conn))
             });
@@ -153,7 +157,8 @@ impl Sites {
             if let Some(conn) = self.connect(place, Some(number), stay) {
                 // It stays away for a while afterwards, so that messages wait through fills and switches.
                 let moves_at = self.now + stay + self.random.millis(0, 4000);
-                self.subscribers[number] = Subscriber { at: Some((place, conn)), moves_at };
+                let subscriber = &mut self.subscribers[number];
+                (subscriber.at, subscriber.moves_at) = (Some((place, conn)), moves_at);
             }
         }
     }
@@ -189,6 +194,8 @@ impl Sites {
 
     fn publish(&mut self, place: usize) -> Option<()> {
         let (number, is_once) = (self.judge.messages(), self.random.permille(600));
+        let is_shared = number.is_multiple_of(6);
+        let topic = if is_shared { "jobs".to_owned() } else { format!("t/{}", number % 5) };
         let is_ready = |it: &&mut Connection| {
             it.subscriber.is_none() && it.is_open && it.unanswered.len() < UNANSWERED_MAX
         };
@@ -203,11 +210,11 @@ impl Sites {
                 PublishQoS::AtLeastOnce(packet_id)
             },
             retain: number.is_multiple_of(7),
-            topic: TopicName::new(text(&format!("t/{}", number % 5))).ok(),
+            topic: TopicName::new(text(&topic)).ok(),
             properties: None,
             payload: payload::make(MessageId { publisher: 0, seq: number as u64 }),
         }));
-        self.published(place);
+        self.published(place, is_shared);
         Some(())
     }
 
@@ -244,14 +251,21 @@ impl Sites {
                 connection.is_open = true;
                 let Some(number) = subscriber else { return };
                 self.resumed(number, connection.term, answer.session_present);
+                if !answer.session_present {
+                    self.subscribers[number].unreleased.clear();
+                }
                 let options = SubscriptionOptions {
-                    qos: QoS::AtLeastOnce,
+                    qos: SUBSCRIBER_QOS[number],
                     no_local: false,
                     retain_as_published: false,
                     retain_handling: RetainHandling::Never,
                 };
-                // The second filter makes a new route now and then.
-                let filters = ["t/#".to_owned(), format!("other/{}", self.random.below(20))];
+                // The last filter makes a new route now and then.
+                let filters = [
+                    "t/#".to_owned(),
+                    "$share/both/jobs".to_owned(),
+                    format!("other/{}", self.random.below(20)),
+                ];
                 connection.send(&Packet::Subscribe(Subscribe {
                     packet_id: PacketId::new(1).expect("1 is not 0"),
                     identifier: None,
@@ -264,8 +278,23 @@ impl Sites {
             (Packet::SubAck(answer), Some(number)) if !answer.reasons.iter().any(|it| it.is_failure()) => {
                 self.subscribed(number, connection.term);
             }
+            (
+                Packet::Publish(Publish { qos: PublishQoS::ExactlyOnce(packet_id), payload, .. }),
+                Some(number),
+            ) => {
+                if self.subscribers[number].unreleased.insert(packet_id.get()) {
+                    self.delivered(number, QoS::ExactlyOnce, &payload);
+                } else {
+                    self.note(format!("s{number} takes packet {} for a repeat", packet_id.get()));
+                }
+                connection.send(&Packet::PubRec(ack(packet_id)));
+            }
+            (Packet::PubRel(release), Some(number)) => {
+                self.subscribers[number].unreleased.remove(&release.packet_id.get());
+                connection.send(&Packet::PubComp(ack(release.packet_id)));
+            }
             (Packet::Publish(publish), Some(number)) => {
-                self.delivered(number, &publish.payload);
+                self.delivered(number, QoS::AtLeastOnce, &publish.payload);
                 if let Some(packet_id) = publish.qos.packet_id() {
                     connection.send(&Packet::PubAck(ack(packet_id)));
                 }

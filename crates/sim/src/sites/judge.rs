@@ -7,10 +7,13 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use std::hash::Hasher;
 
+use bytes::Bytes;
+use quorate_codec::QoS;
 use quorate_node::limits::TICK;
 use quorate_node::machine::Machine;
+use quorate_state::command::Batch;
 use quorate_state::site::{Mode, Progress, Role, Start};
-use quorate_state::{GroupId, LogIndex, SiteTerm, StreamId};
+use quorate_state::{GroupId, LeaderCommand, LogIndex, SiteTerm, StreamId};
 
 use super::clients::SUBSCRIBERS;
 use super::disk::FIRST;
@@ -29,6 +32,9 @@ pub(super) const GROUPS_FIT: &str = "D17-groups-fit";
 /// A planned switch loses nothing, and a promotion nothing that is older than the lag shown or was confirmed by both sites.
 pub(super) const NO_LOSS: &str = "D17-loss-within-lag";
 
+/// QoS 2 stays exactly once through a planned switch, and through the promotion of a site that the other one has waited for.
+const ONCE: &str = "D17-exactly-once";
+
 pub(super) const LIVENESS: &str = "liveness";
 
 /// Shadows are hashed at every so many positions: a hash reads the whole state.
@@ -44,6 +50,8 @@ pub(super) struct Judge {
     complete_at: [Duration; 2],
     /// The terms that began with a promotion, and how complete their site was.
     promotions: BTreeMap<SiteTerm, Duration>,
+    /// The messages before this one were sent before a promotion that may have lacked entries.
+    repeatable: usize,
     shadows: BTreeMap<(usize, GroupId), Machine>,
     /// The bytes of the history up to a position, and the hash of the state there.
     states: BTreeMap<(GroupId, SiteTerm, LogIndex), (u64, Option<u64>)>,
@@ -53,6 +61,10 @@ pub(super) struct Judge {
 struct Fate {
     /// The subscribers that had subscribed before it was sent, and have not got it.
     owed: [bool; SUBSCRIBERS],
+    /// It goes to a share group, so one subscriber is enough.
+    is_shared: bool,
+    /// How often it was delivered with QoS 2.
+    exact_deliveries: usize,
     is_mirrored: bool,
     acknowledged: Option<(SiteTerm, Duration)>,
 }
@@ -66,6 +78,13 @@ impl Judge {
         self.promotions.range(term.next()..).next().is_none()
     }
 
+    /// The status says that a promotion loses nothing. That includes what was acknowledged earlier in the term.
+    fn mirrored(&mut self, term: SiteTerm) {
+        for fate in &mut self.messages {
+            fate.is_mirrored |= fate.acknowledged.is_some_and(|(of, _)| of == term);
+        }
+    }
+
     fn is_missing(&self, fate: &Fate) -> bool {
         let Some((term, at)) = fate.acknowledged else { return false };
         let may_be_lost = self.promotions.range(term.next()..).any(|(_, complete_at)| at >= *complete_at);
@@ -74,14 +93,20 @@ impl Judge {
 }
 
 impl Sites {
-    fn is_mirrored(&self, place: usize) -> bool {
+    pub(super) fn is_mirrored(&self, place: usize) -> bool {
         self.shape.waits_for_both
             && self.status(place, false).and_then(|it| it.standing).is_some_and(|it| it.is_mirrored)
     }
 
-    pub(super) fn published(&mut self, place: usize) {
+    pub(super) fn published(&mut self, place: usize, is_shared: bool) {
         let owed = self.judge.subscribed.map(|since| since.is_some());
-        self.judge.messages.push(Fate { owed, is_mirrored: self.is_mirrored(place), acknowledged: None });
+        self.judge.messages.push(Fate {
+            owed,
+            is_shared,
+            exact_deliveries: 0,
+            is_mirrored: self.is_mirrored(place),
+            acknowledged: None,
+        });
     }
 
     pub(super) fn acknowledged(&mut self, place: usize, term: SiteTerm, message: usize) {
@@ -109,11 +134,16 @@ impl Sites {
         }
     }
 
-    pub(super) fn delivered(&mut self, subscriber: usize, payload: &[u8]) {
-        match payload::read(payload) {
-            (Some(id), true) => self.judge.messages[id.seq as usize].owed[subscriber] = false,
-            _ => self.breaks(NO_LOSS, format!("s{subscriber} gets a message that nobody has sent")),
+    pub(super) fn delivered(&mut self, subscriber: usize, qos: QoS, payload: &[u8]) {
+        let (Some(id), true) = payload::read(payload) else {
+            return self.breaks(NO_LOSS, format!("s{subscriber} gets a message that nobody has sent"));
+        };
+        let fate = &mut self.judge.messages[id.seq as usize];
+        fate.owed[subscriber] = false;
+        if fate.is_shared {
+            fate.owed.fill(false);
         }
+        fate.exact_deliveries += usize::from(qos == QoS::ExactlyOnce);
     }
 
     /// A node has learnt that its site is the active one.
@@ -134,6 +164,9 @@ impl Sites {
         for (site, name) in NAMES.iter().enumerate() {
             self.check_fit(site);
             let Some((place, status)) = self.leader(site) else { continue };
+            if let Some(standing) = status.standing.as_ref().filter(|it| it.is_mirrored && status.serves) {
+                self.judge.mirrored(standing.term);
+            }
             let role = status.standing.map(|standing| (standing.role, standing.term));
             if std::mem::replace(&mut self.judge.roles[site], role) != role {
                 self.note(format!("{name} is {role:?}"));
@@ -166,6 +199,9 @@ impl Sites {
                     shadow
                         .apply(entry.index, (&entry.context, &entry.data), &mut Vec::new())
                         .expect("a node has applied it");
+                    if !entry.context.is_empty() && takes_over_with_loss(&entry.data) {
+                        self.judge.repeatable = self.judge.messages.len();
+                    }
                 } else {
                     shadow.skip(entry.index);
                 }
@@ -229,7 +265,7 @@ impl Sites {
     }
 
     /// # Errors
-    /// What is not delivered yet, or not equal on both sites.
+    /// What is not delivered yet, was repeated, or is not equal on both sites.
     pub(super) fn at_rest(&mut self) -> Result<(), (&'static str, String)> {
         let mut fates = self.judge.messages.iter().enumerate();
         if let Some((number, fate)) = fates.find(|(_, fate)| self.judge.is_missing(fate)) {
@@ -238,6 +274,10 @@ impl Sites {
                 NO_LOSS,
                 format!("message {number} of {acknowledged:?} is not delivered; promotions: {promotions:?}"),
             ));
+        }
+        let mut exact = self.judge.messages.iter().enumerate().skip(self.judge.repeatable);
+        if let Some((number, fate)) = exact.find(|(_, fate)| fate.exact_deliveries > 1) {
+            return Err((ONCE, format!("message {number} is delivered {} times", fate.exact_deliveries)));
         }
         let mut positions: Vec<_> =
             (0..self.hosts.len()).flat_map(|place| self.check_replicas(place)).collect();
@@ -250,4 +290,9 @@ impl Sites {
         self.note(format!("{acknowledged} of {} messages were acknowledged", self.judge.messages.len()));
         Ok(())
     }
+}
+
+fn takes_over_with_loss(data: &Bytes) -> bool {
+    let mut commands = Batch::decode(data).into_iter().flat_map(|batch| batch.leader);
+    commands.any(|command| matches!(command, LeaderCommand::Takeover(takeover) if !takeover.is_whole))
 }

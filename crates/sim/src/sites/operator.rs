@@ -35,6 +35,10 @@ enum Step {
     Wait(Duration),
     /// Until one site is active and the other follows closely. A fenced site is rejoined.
     Settle,
+    /// Until the first standby is filled. A node of the active site then loses its link to the leader of control.
+    LeaveNodeBehind,
+    /// Until a node of the active site shows that acknowledgements wait for both sites.
+    AwaitMirror,
     Switch,
     /// Until the site serves.
     Promote(Side),
@@ -60,22 +64,27 @@ pub(super) struct Operator {
 }
 
 impl Operator {
-    pub(super) fn new(random: &mut Random, mutant: Option<Mutant>) -> Operator {
+    pub(super) fn new(random: &mut Random, waits_for_both: bool, mutant: Option<Mutant>) -> Operator {
         // Only an old site that lives on can show these.
         let must_isolate = matches!(mutant, Some(Mutant::TermNotDurable | Mutant::PromotionTooEarly));
         let mut steps = VecDeque::new();
+        if waits_for_both && random.permille(400) {
+            steps.extend([
+                Step::LeaveNodeBehind,
+                Step::AwaitMirror,
+                Step::CutSites,
+                Step::Wait(random.millis(0, 1000)),
+            ]);
+            steps.extend([Step::PowerOff(Side::Active), Step::Promote(Side::Standby), Step::Heal]);
+        }
         for _ in 0..=random.below(2) {
             steps.extend([Step::Settle, Step::Wait(random.millis(1000, 3000))]);
             steps.extend(episode(random, must_isolate));
             steps.extend([Step::Wait(random.millis(1000, 3000)), Step::Heal]);
         }
-        steps.extend([
-            Step::Calm,
-            Step::Settle,
-            Step::Wait(Duration::from_secs(1)),
-            Step::Settle,
-            Step::Drain,
-        ]);
+        steps.extend([Step::Calm, Step::Settle, Step::Wait(Duration::from_secs(1)), Step::Settle]);
+        steps.extend(waits_for_both.then_some(Step::AwaitMirror));
+        steps.push_back(Step::Drain);
         let (step_began, wished_at) = (Duration::ZERO, Duration::ZERO);
         Operator {
             steps,
@@ -153,6 +162,17 @@ impl Sites {
             Step::Wait(span) if taken < span => return Err((judge::LIVENESS, String::new())),
             Step::Wait(_) => {}
             Step::Settle => return self.settle(taken).map_err(|seen| (judge::LIVENESS, seen)),
+            Step::LeaveNodeBehind => {
+                let _unsettled = self.settle(taken);
+                let standing = self.leader(1).and_then(|(_, status)| status.standing);
+                let leader = self.leader(0).filter(|_| standing.is_some_and(|it| it.role == Role::Standby));
+                let (leader, _) = leader.ok_or((judge::LIVENESS, "no standby is filled".to_owned()))?;
+                let span = self.random.millis(500, 2500);
+                self.cut_link(leader, (leader + 1) % self.shape.nodes, span);
+            }
+            Step::AwaitMirror
+                if self.places_of(self.operator.active).any(|place| self.is_mirrored(place)) => {}
+            Step::AwaitMirror => return Err((judge::LIVENESS, "acknowledgements do not wait".to_owned())),
             Step::Switch => self.wish(self.operator.active, Wish::Switch),
             Step::Promote(side) => {
                 let site = self.operator.site(side);

@@ -128,9 +128,11 @@ impl Control {
         if let Some((history, cuts)) = &takeover.history {
             self.switch_history(*history, cuts.clone());
         }
-        let was_mirrored = self.is_mirror();
+        let theirs = self.guest.as_ref().and_then(|guest| guest.standing());
+        let inherited = theirs.filter(|_| takeover.start == Start::Planned);
+        let rule = inherited.map(|theirs| (theirs.mirror, theirs.is_mirrored)).unwrap_or_default();
         if let Some(standing) = self.standing.as_mut().filter(|_| takeover.start != Start::First) {
-            standing.is_mirrored = was_mirrored && takeover.start == Start::Planned;
+            (standing.mirror, standing.is_mirrored) = rule;
             (standing.role, standing.since) = (Role::Active, self.state.now);
             standing.floor = takeover.term.incarnation_floor();
         }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::fill::{Arrived, FillPiece};
 use super::trail::Trail;
-use super::{Mode, Progress, Reign, Step, Turn};
+use super::{MirrorEpoch, Mode, Progress, Reign, Start, Step, Turn};
 use crate::effect::Effect;
 use crate::field::Field;
 use crate::group_state::{Apply, apply_batch, apply_entry};
@@ -84,6 +84,9 @@ fn is_next(known: Option<Progress>, step: &Step) -> bool {
 }
 
 fn turn_reign(progress: &mut Progress, term: SiteTerm, turn: Turn) {
+    if matches!(turn, Turn::Take(Start::First | Start::Unplanned)) {
+        progress.mirror = MirrorEpoch::default();
+    }
     progress.reign = match turn {
         Turn::Take(start) => {
             Reign { term, start, parent: progress.reign.term, cut: progress.position, ended: false }

@@ -44,6 +44,11 @@ pub struct Partner {
     pub name: Text,
 }
 
+/// Counts how often acknowledgements have begun or ceased to wait for the standby, so that a late rule never replaces a newer one.
+/// Only a planned switch carries it into the next reign.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
+pub struct MirrorEpoch(pub u64);
+
 /// What a site has agreed on about itself.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Standing {
@@ -57,7 +62,9 @@ pub struct Standing {
     pub partner: Option<Partner>,
     /// The active site needs a lease, so a promotion is fenced.
     pub is_arbitrated: bool,
-    /// Acknowledgements wait for the standby.
+    /// Whether the groups are to wait for the standby.
+    pub mirror: MirrorEpoch,
+    /// They all do, and the standby has what they acknowledged before: a promotion loses nothing.
     pub is_mirrored: bool,
     /// Its last fill.
     pub fill: FillId,
@@ -83,8 +90,10 @@ pub enum SiteCommand {
         /// The new value.
         on: bool,
     },
-    /// Sets [`Standing::is_mirrored`].
+    /// Turns [`Standing::mirror`] on or off.
     Mirror(bool),
+    /// The standby has this epoch in every group. Sets [`Standing::is_mirrored`].
+    Mirrored(MirrorEpoch),
     /// Begins a fill.
     Fill {
         /// The role that was seen.
@@ -123,7 +132,18 @@ variants!(Role {
     0 => New, 1 => Filling, 2 => Standby, 3 => Promoting, 4 => Taking(start), 5 => Active, 6 => Pausing, 7 => Handed, 8 => Fenced,
 });
 fields!(Partner { id, name });
-fields!(Standing { role, since, term, partner, is_arbitrated, is_mirrored, fill, complete_at, floor });
+fields!(Standing {
+    role,
+    since,
+    term,
+    partner,
+    is_arbitrated,
+    mirror,
+    is_mirrored,
+    fill,
+    complete_at,
+    floor
+});
 variants!(SiteCommand {
     0 => Begin,
     1 => Pair(partner),
@@ -138,6 +158,7 @@ variants!(SiteCommand {
     10 => Take { term, start, is_forced },
     11 => Outranked(term),
     12 => Mirror(on),
+    13 => Mirrored(epoch),
 });
 
 impl Role {
@@ -145,6 +166,14 @@ impl Role {
     #[must_use]
     pub fn serves(self) -> bool {
         matches!(self, Role::Active | Role::Pausing)
+    }
+}
+
+impl MirrorEpoch {
+    /// Whether acknowledgements wait.
+    #[must_use]
+    pub fn is_on(self) -> bool {
+        self.0 % 2 == 1
     }
 }
 
@@ -157,6 +186,7 @@ impl Standing {
             term: SiteTerm(0),
             partner: None,
             is_arbitrated: false,
+            mirror: MirrorEpoch::default(),
             is_mirrored: false,
             fill: FillId(0),
             complete_at: Timestamp(0),
@@ -170,6 +200,13 @@ impl Standing {
         self.is_arbitrated && self.partner.is_some()
     }
 
+    fn mirroring(self, on: bool) -> Standing {
+        if self.mirror.is_on() == on {
+            return self;
+        }
+        Standing { mirror: MirrorEpoch(self.mirror.0 + 1), is_mirrored: false, ..self }
+    }
+
     /// The standing after a command, or why it is refused.
     pub(crate) fn after(&self, command: SiteCommand, now: Timestamp) -> Result<Standing, &'static str> {
         let same = self.clone();
@@ -181,13 +218,14 @@ impl Standing {
             (SiteCommand::Pair(partner), Role::Active) => match &self.partner {
                 Some(known) if known.id != partner.id => return Err("the site has another standby"),
                 // A standby that asks for a fill has nothing to confirm.
-                Some(_) | None => Standing { partner: Some(partner), is_mirrored: false, ..same },
+                Some(_) | None => Standing { partner: Some(partner), ..same.mirroring(false) },
             },
             (SiteCommand::Leave, Role::Active) => {
-                Standing { partner: None, is_arbitrated: false, is_mirrored: false, ..same }
+                Standing { partner: None, is_arbitrated: false, ..same.mirroring(false) }
             }
-            (SiteCommand::Mirror(on), Role::Active) if self.partner.is_some() => {
-                Standing { is_mirrored: on, ..same }
+            (SiteCommand::Mirror(on), Role::Active) if self.partner.is_some() => same.mirroring(on),
+            (SiteCommand::Mirrored(epoch), Role::Active) if epoch == self.mirror && epoch.is_on() => {
+                Standing { is_mirrored: true, ..same }
             }
             (SiteCommand::Arbitrate { term, on }, _) if term == self.term => {
                 Standing { is_arbitrated: on, ..same }

@@ -148,6 +148,12 @@ impl<M: Group> Site<M> {
         effects
     }
 
+    fn lead(&mut self, command: LeaderCommand) -> Vec<Effect> {
+        let mut batch = BatchBuilder::new(self.group.stamp);
+        batch.leader(command);
+        self.group.entry(batch.finish())
+    }
+
     fn turn(&mut self, term: SiteTerm, turn: Turn) -> Vec<Effect> {
         let mut batch = BatchBuilder::new(self.group.stamp);
         if let Turn::Take(start) = turn {
@@ -437,6 +443,33 @@ fn takeover_avoids_packet_identifiers_only_if_entries_may_be_missing() {
 }
 
 #[test]
+fn repeated_promotions_stay_away_from_the_packet_identifiers_of_the_first_site() {
+    for promotions in 1..=12 {
+        let (mut east, _) = unfilled();
+        for _ in 0..promotions {
+            east.lead(LeaderCommand::Takeover(Box::new(takeover(SECOND, Start::Unplanned))));
+        }
+        received(&mut east);
+        let first =
+            east.group.machine.oldest_inflight_of(NODE, Incarnation(0)).next().unwrap().packet_id.get();
+        assert!((3000..62_000).contains(&first), "{first} after {promotions} promotions");
+    }
+}
+
+#[test]
+fn group_keeps_the_newest_mirror_epoch_until_a_promotion() {
+    for (start, kept) in [(Start::Planned, 3), (Start::Unplanned, 0)] {
+        let (mut east, mut west) = partitions();
+        east.lead(LeaderCommand::Mirror(MirrorEpoch(3)));
+        east.lead(LeaderCommand::Mirror(MirrorEpoch(2)));
+        west.follow(&mut east);
+        assert_eq!(west.checkpoint().progress().unwrap().mirror, MirrorEpoch(3));
+        west.turn(SECOND, Turn::Take(start));
+        assert_eq!(west.progress().mirror, MirrorEpoch(kept), "{start:?}");
+    }
+}
+
+#[test]
 fn will_of_the_old_site_waits_for_its_client_to_return() {
     for start in [Start::Planned, Start::Unplanned] {
         let (mut east, mut west) = partitions();
@@ -527,6 +560,28 @@ fn control_of_a_standby_changes_nothing_shared_by_itself() {
     west.group.one(Command::NodeLost { node: NODE, incarnation: Incarnation(1) });
     west.assert_ignores(|west| west.turn(SECOND, Turn::Take(Start::Unplanned)));
     west.assert_mirrors(&east);
+}
+
+#[test]
+fn site_is_mirrored_only_when_the_standby_has_the_present_epoch() {
+    let (mut east, mut west) = controls();
+    east.order(SiteCommand::Mirror(true));
+    let first = east.standing().mirror;
+    // The standby asks for a new fill, and so drops what it had confirmed.
+    east.order(SiteCommand::Pair(east.standing().partner.clone().unwrap()));
+    east.order(SiteCommand::Mirror(true));
+    east.group.one(Command::Site(SiteCommand::Mirrored(first)));
+    west.follow(&mut east);
+    assert!(!east.standing().is_mirrored && !west.group.machine.is_mirror());
+
+    east.order(SiteCommand::Mirrored(east.standing().mirror));
+    east.order(SiteCommand::Mirror(true));
+    west.follow(&mut east);
+    assert!(east.standing().is_mirrored && west.group.machine.is_mirror());
+    west.assert_ignores(|west| west.lead(LeaderCommand::Mirror(MirrorEpoch(9))));
+
+    east.order(SiteCommand::Mirror(false));
+    assert!(!east.standing().is_mirrored && !east.standing().mirror.is_on());
 }
 
 #[test]

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::fill::Arrived;
 use super::places::{Location, Places, Run};
-use super::{Mode, Progress, Reign};
+use super::{MirrorEpoch, Mode, Progress, Reign};
 use crate::changes::Changes;
 use crate::field::Field;
 use crate::ids::{FillId, LogIndex, Timestamp};
@@ -38,6 +38,7 @@ impl Trail {
             position: LogIndex(0),
             bytes: 0,
             time: Timestamp(0),
+            mirror: MirrorEpoch::default(),
         };
         Trail { progress, places: Places::default(), arrived: Arrived::default(), swept: LogIndex(0) }
     }

@@ -6,6 +6,7 @@ mod figures;
 mod flow;
 mod link;
 mod lost;
+mod mirror;
 mod refusals;
 mod switch;
 mod traffic;

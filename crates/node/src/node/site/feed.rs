@@ -1,19 +1,18 @@
 //! The active site's end of the link: it sends committed entries, and hears how far the standby is.
 //!
-//! Owns: the feeds, the standby's confirmed positions, and the answers that wait for them.
+//! Owns: the feeds, and the standby's confirmed positions. Does not: hold what waits for them; see `mirror`.
 //! Invariants: only applied entries of the present reign leave; an entry that was no part of the shared state leaves empty.
-//! Limits: `SITE_WINDOW_BYTES` for all groups, `SITE_WINDOW_ENTRIES`, `SITE_MESSAGE_BYTES`, `SITE_HELD_MAX`.
+//! Limits: `SITE_WINDOW_BYTES` for all groups, `SITE_WINDOW_ENTRIES`, `SITE_MESSAGE_BYTES`.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_state::site::{Mode, Progress, SharedEntry, Turn};
-use quorate_state::{GroupId, LogIndex, NodeId};
+use quorate_state::{GroupId, LogIndex};
 use raft::eraftpb::EntryType;
 
 use super::{Node, leads_to};
-use crate::limits::{SITE_HELD_MAX, SITE_MESSAGE_BYTES, SITE_WINDOW_BYTES, SITE_WINDOW_ENTRIES};
-use crate::peer::PeerMessage;
+use crate::limits::{SITE_MESSAGE_BYTES, SITE_WINDOW_BYTES, SITE_WINDOW_ENTRIES};
 use crate::site::{SiteMessage, SitePeer};
 
 #[derive(Default)]
@@ -21,8 +20,6 @@ pub(super) struct Feeds {
     feeds: BTreeMap<GroupId, Feed>,
     /// What the standby's quorum has.
     confirmed: BTreeMap<GroupId, Progress>,
-    /// As leader: messages that leave when the standby has reached a position. When full the oldest are dropped, and asked for again.
-    held: BTreeMap<GroupId, VecDeque<(LogIndex, NodeId, PeerMessage)>>,
 }
 
 struct Feed {
@@ -41,10 +38,6 @@ impl Feeds {
     pub(super) fn stop(&mut self, peer: SitePeer, group: GroupId) {
         self.feeds.retain(|fed, feed| (*fed, feed.to) != (group, peer));
     }
-
-    pub(super) fn forget_held(&mut self, group: GroupId) {
-        self.held.remove(&group);
-    }
 }
 
 impl Node {
@@ -56,27 +49,6 @@ impl Node {
             .standby_has(group)
             .and_then(|there| self.groups.get(&group)?.machine().locate(there.position));
         Some(location.map_or(LogIndex(0), |location| location.index))
-    }
-
-    /// Sends a message that acknowledges what a group has applied: at once, or when the standby has that too.
-    pub(in crate::node) fn send_mirrored(&mut self, group: GroupId, to: NodeId, message: PeerMessage) {
-        let is_mirrored = self.standing().is_some_and(|standing| standing.is_mirrored);
-        let Some(here) = is_mirrored.then(|| self.written(group)).flatten() else {
-            return self.send(to, message);
-        };
-        let held = self.site.feeds.held.entry(group).or_default();
-        if held.len() >= SITE_HELD_MAX {
-            held.pop_front();
-        }
-        held.push_back((here.position, to, message));
-        self.release_held(group);
-    }
-
-    /// Acknowledgements no longer wait for the standby.
-    pub(super) fn release_all_held(&mut self) {
-        for (_, to, message) in std::mem::take(&mut self.site.feeds.held).into_values().flatten() {
-            self.send(to, message);
-        }
     }
 
     /// What the standby has of the history that this site writes.
@@ -174,21 +146,5 @@ impl Node {
             && self
                 .written(group)
                 .is_some_and(|here| last < here.position && leads_to(feed.taken.reign, here.reign))
-    }
-
-    fn release_held(&mut self, group: GroupId) {
-        if self.site.feeds.held.is_empty() {
-            return;
-        }
-        let Some(there) = self.standby_has(group) else { return };
-        let next = |site: &mut Feeds| {
-            site.held
-                .get_mut(&group)
-                .filter(|held| held.front().is_some_and(|(position, ..)| *position <= there.position))?
-                .pop_front()
-        };
-        while let Some((_, to, message)) = next(&mut self.site.feeds) {
-            self.send(to, message);
-        }
     }
 }

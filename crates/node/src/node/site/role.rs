@@ -12,7 +12,9 @@ use std::collections::BTreeMap;
 use quorate_state::control::{History, SITES_LEVEL};
 use quorate_state::field::Field;
 use quorate_state::hash::stable_hash;
-use quorate_state::site::{Mode, Partner, Role, SiteCommand, Standing, Start, Step, Takeover, Turn};
+use quorate_state::site::{
+    MirrorEpoch, Mode, Partner, Role, SiteCommand, Standing, Start, Step, Takeover, Turn,
+};
 use quorate_state::{BatchBuilder, CONTROL, Command, FillId, GroupId, LeaderCommand, SiteTerm, Timestamp};
 
 use super::{Node, leads_to};
@@ -29,7 +31,7 @@ use crate::site::millis;
 pub(super) struct Steering {
     /// The last command that this node has proposed, and when.
     proposed: Option<(SiteCommand, Duration)>,
-    /// When it last proposed to begin or end a reign in each group.
+    /// When it last proposed a turn or a mirror epoch in each group.
     turned_at: BTreeMap<GroupId, Duration>,
     /// The role that it has acted on.
     role: Option<Role>,
@@ -68,13 +70,10 @@ impl Node {
 
     /// What the standing means for this node and its clients.
     pub(super) fn heed_role(&mut self, now: Duration) {
-        let Some(Standing { role, floor, is_mirrored, .. }) = self.standing().cloned() else { return };
+        let Some(Standing { role, floor, .. }) = self.standing().cloned() else { return };
         let before = self.site.steering.role.replace(role);
         if self.lease.holds(now) || !self.lease.is_member(now) {
             self.site.steering.served_at = now;
-        }
-        if !is_mirrored {
-            self.release_all_held();
         }
         let was_called_off = (before, role) == (Some(Role::Pausing), Role::Active);
         let is_unleased = now.saturating_sub(self.site.steering.served_at) > SITE_SILENCE;
@@ -136,10 +135,13 @@ impl Node {
         }
         for id in self.leads.clone() {
             let is_recent = |at: &Duration| now.saturating_sub(*at) < SITE_STEER_AGAIN;
-            if let Some((term, turn)) =
-                self.next_turn(id).filter(|_| !self.site.steering.turned_at.get(&id).is_some_and(is_recent))
-            {
+            if self.site.steering.turned_at.get(&id).is_some_and(is_recent) {
+                continue;
+            }
+            if let Some((term, turn)) = self.next_turn(id) {
                 self.propose_turn(id, term, turn);
+            } else if let Some(epoch) = self.unlogged_epoch(id) {
+                self.propose_epoch(id, epoch);
             }
         }
     }
@@ -224,13 +226,9 @@ impl Node {
             Role::Active if ours.is_arbitrated && !config.has_arbiter => {
                 Some(SiteCommand::Arbitrate { term, on: false })
             }
-            Role::Active if ours.is_mirrored != config.waits_for_both => (ours.is_mirrored
-                || self.standby_is_close())
-            .then_some(SiteCommand::Mirror(config.waits_for_both)),
+            Role::Active => self.next_mirror_command(ours, config.waits_for_both),
             Role::Pausing if self.in_role_for(ours) >= SITE_SWITCH_TIMEOUT => Some(SiteCommand::Resume(term)),
-            Role::Active | Role::Pausing | Role::Filling | Role::Taking(_) | Role::Handed | Role::Fenced => {
-                None
-            }
+            Role::Pausing | Role::Filling | Role::Taking(_) | Role::Handed | Role::Fenced => None,
         }
     }
 
@@ -336,17 +334,29 @@ impl Node {
         }
     }
 
+    fn propose_epoch(&mut self, id: GroupId, epoch: MirrorEpoch) {
+        let step = self.copies_per_step();
+        let group = self.groups.get_mut(&id).filter(|group| self.disk.admits_proposal(group, self.now));
+        if group
+            .is_some_and(|group| group.propose(vec![LeaderCommand::Mirror(epoch)], step, self.now).is_ok())
+        {
+            self.site.steering.turned_at.insert(id, self.now);
+        }
+    }
+
     fn takeover(&self, id: GroupId, term: SiteTerm, start: Start) -> Option<Takeover> {
         let control = self.control()?;
         let history = (id == CONTROL && start == Start::Unplanned).then(|| {
             let cuts = self.all_progress().into_iter().flatten().skip(1).map(|group| group.reign.cut);
             (History(stable_hash(&(control.site_id(), term).to_bytes())), cuts.collect())
         });
+        // A standby that was cut off has not heard that the other site stopped waiting. Only its own configuration can tell it.
+        let waits_for_both = self.config.site.as_ref().is_some_and(|config| config.waits_for_both);
         Some(Takeover {
             term,
             start,
             return_ms: self.config.site.as_ref().map_or(0, |config| millis(config.return_time)),
-            is_whole: start != Start::Unplanned || control.is_mirror(),
+            is_whole: start != Start::Unplanned || waits_for_both && control.is_mirror(),
             limits: control.limits().unwrap_or(self.config.partition.session_limits()),
             history,
         })
