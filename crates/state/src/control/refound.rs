@@ -46,6 +46,9 @@ impl Control {
         for partition in partitions {
             // Control may be lost, or older than they are.
             self.limits = partition.limits_that_were_set().or(self.limits);
+            if let Some(progress) = partition.progress() {
+                self.learn_term(progress.reign.term);
+            }
             let target = RouteTarget::Partition(partition.config().group);
             for filter in partition.routed_filters() {
                 self.routes.entry(filter).or_default().insert(target);

@@ -142,6 +142,14 @@ impl Control {
         effects.push(Effect::MembershipChanged);
     }
 
+    /// A rescued partition is in this term. Only a reign in a higher one stops it from following the other site, or waiting for it.
+    pub(super) fn learn_term(&mut self, term: SiteTerm) {
+        let standing =
+            self.standing.get_or_insert_with(|| Standing { role: Role::Active, ..Standing::new() });
+        standing.term = term.max(standing.term);
+        self.level = self.level.max(SITES_LEVEL);
+    }
+
     /// A cluster that is restored from this state is active, and has no standby. Its groups begin a reign, even if they followed.
     pub(super) fn leave_sites(&mut self) {
         self.guest = None;

@@ -619,6 +619,23 @@ fn unplanned_takeover_of_control_needs_a_vote_and_begins_a_history() {
     assert_eq!(Vec::from_iter(control.ancestors(GroupId(2))), [(east.group.machine.history(), LogIndex(9))]);
 }
 
+#[test]
+fn rescued_partition_stands_alone_although_control_is_lost_or_older() {
+    let (mut east, mut west) = partitions();
+    east.turn(FIRST, Turn::Yield);
+    west.follow_turn(&mut east, Turn::Yield);
+    west.turn(SECOND, Turn::Take(Start::Planned));
+    east.follow_turn(&mut west, Turn::Take(Start::Planned));
+    west.lead(LeaderCommand::Mirror(MirrorEpoch(1)));
+    for (mut site, control) in [(west, founded(1, "lost")), (east, controls().0.group)] {
+        let mut control = control.machine;
+        control.fit_partitions([&site.group.machine].into_iter());
+        control.take_leave(Incarnation(9));
+        site.turn(control.standing().unwrap().term, Turn::Take(Start::First));
+        assert_eq!((site.progress().mode, site.progress().mirror.is_on()), (Mode::Writing, false));
+    }
+}
+
 /// The value reads back, and neither a part of its bytes nor more than them does.
 #[track_caller]
 fn check_bytes<T: Field + PartialEq + Debug>(value: &T) {

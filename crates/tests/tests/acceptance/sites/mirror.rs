@@ -7,7 +7,7 @@ use quorate_tests::wait_for;
 
 use super::lost::rejoin;
 use super::traffic::{Traffic, assert_delivered};
-use super::{FULL, SINGLE};
+use super::{FULL, SINGLE, take_site_section};
 
 #[test]
 #[ignore = "minutes long; see CONTRIBUTING.md"]
@@ -37,6 +37,24 @@ fn site_without_its_standby_continues_once_it_is_set_to_local() {
     publisher.wait_published().unwrap();
     wait_for("the message", || (subscriber.lines() == ["alone held"]).then_some(())).unwrap();
     assert!(!sites.state(0, 0, false).unwrap().acknowledges_both);
+}
+
+#[test]
+fn restored_site_waits_for_no_standby() {
+    let mut sites = start("mirror_restored", SINGLE);
+    let ports = sites.site(0).ports_from(0);
+    let subscriber = Device::start("subscriber", &ports, &["alone"]).unwrap();
+    sites.run(0, "backup east.backup").unwrap();
+    (0..2).for_each(|site| sites.site_mut(site).kill_all().unwrap());
+    sites.site(0).wipe(0).unwrap();
+    take_site_section(sites.site(0), 0);
+    sites.site(0).run("restore east.backup --config n1/quorate.toml").unwrap();
+    sites.restart(0).unwrap();
+
+    let publisher = Device::start("publisher", &ports, &[]).unwrap();
+    publisher.publish(message("alone", "restored"), QoS::ExactlyOnce);
+    publisher.wait_published().unwrap();
+    wait_for("the message", || (subscriber.lines() == ["alone restored"]).then_some(())).unwrap();
 }
 
 fn start(test: &str, plan: Plan) -> Sites {
