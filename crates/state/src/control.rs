@@ -111,6 +111,9 @@ pub const POSITIONS_LEVEL: u32 = 3;
 /// From this level on, a message can be taken only once by its identifier.
 pub const ONCE_LEVEL: u32 = 3;
 
+/// From this level on, a restore changes the packet identifiers of sessions; see [`crate::Partition::rewound_record`].
+pub const REWIND_LEVEL: u32 = 3;
+
 /// From this level on, a cluster can be one of two sites.
 pub const SITES_LEVEL: u32 = 3;
 

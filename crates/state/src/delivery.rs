@@ -13,7 +13,7 @@ use crate::effect::{Deliver, DropReason, Effect};
 use crate::expiry::Expires;
 use crate::flow::FlowKind;
 use crate::ids::{Owner, Timestamp};
-use crate::inflight::{Inflight, InflightMessage};
+use crate::inflight::{Inflight, InflightMessage, Wrap};
 use crate::joined_shares::{Origin, ShareNews};
 use crate::limits::{
     BRIDGE_WINDOW_MAX, DEFERRED_MESSAGES_MAX, INFLIGHT_MESSAGES_MAX, PREFETCH_MAX, PUBLISHER_WINDOW_MAX,
@@ -331,7 +331,8 @@ impl Delivery<'_> {
         let Some(owner) = session.owner() else { return };
         // A flow may have had another kind when the message was queued.
         let queued = session.flow_kind().map_or(queued, |kind| queued.capped(kind.qos()));
-        let message = session.inflight.send_new(queued);
+        let wrap = if session.is_of_level_3() { Wrap::InBand } else { Wrap::AtEnd };
+        let message = session.inflight.send_new(queued, wrap);
         self.totals.inflight += 1;
         marks.mark(session, dirty::DELIVERY);
         self.deliver(session, owner, &message);

@@ -14,15 +14,32 @@ use bytes::{BufMut, BytesMut};
 use quorate_codec::{PacketId, QoS, Vacant};
 
 use crate::ids::DeliverySeq;
-use crate::limits::INFLIGHT_BYTES_MAX;
+use crate::limits::{INFLIGHT_BYTES_MAX, INFLIGHT_MESSAGES_MAX};
 use crate::queue::Queued;
 use crate::wire::{DecodeError, Reader, put_count};
 
 /// How many packet identifiers there are.
 const PACKET_IDS: u64 = 65_535;
 
-/// The golden section of them: repeated skips stay as far apart as they can. Two skips of a half would end where the first began.
-const PACKET_IDS_SKIPPED: u64 = 25_033;
+/// A session uses one third of them, its *band*. See: docs/decisions/0081-packet-identifiers-after-a-rewind.md.
+pub(crate) const BAND: u64 = PACKET_IDS / 3;
+
+const _: () = assert!((INFLIGHT_MESSAGES_MAX as u64) < BAND, "a band always has a free identifier");
+
+/// Where packet identifiers start again.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Wrap {
+    InBand,
+    /// After 65,535, as programs below level 3 do.
+    AtEnd,
+}
+
+impl Wrap {
+    fn after(self, cursor: u64) -> u64 {
+        let next = cursor + 1;
+        if self == Wrap::InBand && next.is_multiple_of(BAND) { next + PACKET_IDS - BAND } else { next }
+    }
+}
 
 /// One unacknowledged message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -137,13 +154,13 @@ impl Inflight {
     }
 
     /// Gives a message the next free packet identifier and sends it. Nothing may be held.
-    pub(crate) fn send_new(&mut self, queued: Queued) -> InflightMessage {
+    pub(crate) fn send_new(&mut self, queued: Queued, wrap: Wrap) -> InflightMessage {
         assert_eq!(self.held, 0, "a new message never overtakes one that is to be sent again");
         let mut cursor = self.next_cursor;
         while self.is_taken(cursor) {
-            cursor += 1;
+            cursor = wrap.after(cursor);
         }
-        self.next_cursor = cursor + 1;
+        self.next_cursor = wrap.after(cursor);
         let message = InflightMessage { queued, cursor, seq: self.next_seq };
         self.next_seq += 1;
         self.sent_bytes += u64::from(queued.message.bytes);
@@ -151,9 +168,9 @@ impl Inflight {
         message
     }
 
-    /// Leaves out many packet identifiers.
-    pub(crate) fn skip_packet_ids(&mut self) {
-        self.next_cursor += PACKET_IDS_SKIPPED;
+    /// New messages get their packet identifiers from the next band.
+    pub(crate) fn leave_band(&mut self) {
+        self.next_cursor += BAND;
     }
 
     /// Whether the cursor's packet identifier is in use: by a message at least one whole round behind.
@@ -308,11 +325,17 @@ mod tests {
 
     #[test]
     fn packet_ids_over_two_hundred_thousand_messages_are_never_shared() {
+        check_rounds(Wrap::InBand, 21_845);
+        check_rounds(Wrap::AtEnd, 65_535);
+    }
+
+    fn check_rounds(wrap: Wrap, last: u16) {
         let mut inflight = Inflight::default();
-        let mut stuck = Vec::new();
+        let (mut stuck, mut highest) = (Vec::new(), id(1));
         for number in 0..200_000 {
-            let message = inflight.send_new(queued(number));
-            if number % 9_973 == 5 {
+            let message = inflight.send_new(queued(number), wrap);
+            highest = highest.max(message.packet_id());
+            if number % 9_973 == 0 || message.packet_id() == id(last) {
                 stuck.push((message.packet_id(), number));
             } else {
                 let acknowledged = inflight.acknowledge(message.packet_id()).unwrap();
@@ -323,7 +346,7 @@ mod tests {
             }
         }
         inflight.check();
-        assert_eq!(inflight.len(), stuck.len());
+        assert_eq!((inflight.len(), highest), (stuck.len(), id(last)));
         for (packet_id, number) in stuck.into_iter().rev() {
             assert_eq!(inflight.acknowledge(packet_id).unwrap().message.index.0, number);
             assert_eq!(inflight.acknowledge(packet_id), None);
@@ -332,10 +355,30 @@ mod tests {
     }
 
     #[test]
+    fn largest_window_slides_through_all_bands() {
+        let mut inflight = Inflight::default();
+        let mut open = VecDeque::new();
+        for band in [0, 1, 2, 0] {
+            for number in 0..30_000 {
+                let packet_id = inflight.send_new(queued(number), Wrap::InBand).packet_id();
+                assert_eq!(u64::from(packet_id.get() - 1) / BAND, band);
+                open.push_back((packet_id, number));
+                if open.len() == usize::from(INFLIGHT_MESSAGES_MAX) {
+                    // Out of order, so that it has to be searched for.
+                    let (packet_id, number) = open.remove(number as usize % 2).unwrap();
+                    assert_eq!(inflight.acknowledge(packet_id), Some(queued(number)));
+                }
+            }
+            inflight.check();
+            inflight.leave_band();
+        }
+    }
+
+    #[test]
     fn acknowledge_of_an_unknown_packet_id_changes_nothing() {
         let mut inflight = Inflight::default();
         assert_eq!(inflight.acknowledge(id(1)), None);
-        inflight.send_new(queued(0));
+        inflight.send_new(queued(0), Wrap::InBand);
         assert_eq!(inflight.acknowledge(id(2)), None);
         assert_eq!(inflight.acknowledge(id(65_535)), None);
         assert!(inflight.acknowledge(id(1)).is_some());
@@ -345,8 +388,8 @@ mod tests {
     fn receive_lets_the_message_go_once_and_keeps_its_packet_id() {
         let mut inflight = Inflight::default();
         let message = MessageRef { index: LogIndex(3), offset: 5, bytes: 70 };
-        inflight.send_new(queued(0));
-        inflight.send_new(Queued::new(message, QoS::ExactlyOnce, true, Expires::NEVER, 4));
+        inflight.send_new(queued(0), Wrap::InBand);
+        inflight.send_new(Queued::new(message, QoS::ExactlyOnce, true, Expires::NEVER, 4), Wrap::InBand);
         assert_eq!(inflight.receive(id(1)), None, "QoS 1 has no PUBREC");
         assert_eq!(inflight.receive(id(9)), None);
         let before = inflight.receive(id(2)).unwrap();
@@ -366,7 +409,7 @@ mod tests {
     fn resume_keeps_packet_ids_and_order_and_starts_sequences_again() {
         let mut inflight = Inflight::default();
         for number in 0..5 {
-            inflight.send_new(queued(number));
+            inflight.send_new(queued(number), Wrap::InBand);
         }
         inflight.acknowledge(id(2)).unwrap();
         inflight.resume();
@@ -375,7 +418,7 @@ mod tests {
             .map(|message| (message.packet_id().get(), message.seq().0, message.queued.dup()))
             .collect();
         assert_eq!(again, [(1, 1, true), (3, 2, true), (4, 3, true), (5, 4, true)]);
-        let new = inflight.send_new(queued(9));
+        let new = inflight.send_new(queued(9), Wrap::InBand);
         assert_eq!((new.packet_id(), new.seq(), new.queued.dup()), (id(6), DeliverySeq(5), false));
         assert_eq!(inflight.sent_from(DeliverySeq(4)).count(), 2);
         assert_eq!(inflight.sent_from(DeliverySeq(9)).count(), 0);
@@ -386,7 +429,7 @@ mod tests {
     fn sent_from_while_messages_are_held_leaves_them_out() {
         let mut inflight = Inflight::default();
         for number in 0..4 {
-            inflight.send_new(queued(number));
+            inflight.send_new(queued(number), Wrap::InBand);
         }
         inflight.resume();
         inflight.send_held();
@@ -400,17 +443,18 @@ mod tests {
     #[test]
     fn room_of_a_burst_is_freed_and_packet_identifiers_continue() {
         let mut inflight = Inflight::default();
-        let sent: Vec<_> = (0..100).map(|number| inflight.send_new(queued(number)).packet_id()).collect();
+        let sent: Vec<_> =
+            (0..100).map(|number| inflight.send_new(queued(number), Wrap::InBand).packet_id()).collect();
         assert!(sent.into_iter().all(|packet_id| inflight.acknowledge(packet_id).is_some()));
         assert_eq!((inflight.messages.capacity(), inflight.is_vacant()), (0, false));
-        assert_eq!(inflight.send_new(queued(0)).packet_id(), id(101));
+        assert_eq!(inflight.send_new(queued(0), Wrap::InBand).packet_id(), id(101));
     }
 
     #[test]
     fn encode_and_decode_give_the_same_back() {
         let mut inflight = Inflight::default();
         for number in 0..4 {
-            inflight.send_new(queued(number));
+            inflight.send_new(queued(number), Wrap::InBand);
         }
         inflight.resume();
         inflight.send_held();

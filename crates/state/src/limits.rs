@@ -152,7 +152,6 @@ pub const ONCE_SWEPT_BLOCKS_MAX: usize = 8;
 pub const ANCESTORS_MAX: usize = 16;
 
 const _: () = assert!(IDENTIFIER_SETS_KEPT < IDENTIFIER_SETS_MAX);
-const _: () = assert!(INFLIGHT_MESSAGES_MAX < u16::MAX / 2, "a free packet identifier is always near");
 const _: () = assert!(LIVE_CHUNK_ENTRIES <= 65_536, "an entry's place in its chunk is a u16");
 
 /// Messages that a connection may hold beyond its client's Receive Maximum. After a reconnect they carry DUP, and D5 allows 64 such.

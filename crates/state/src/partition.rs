@@ -48,6 +48,7 @@ mod limits;
 mod publish;
 mod publish_once;
 mod resource;
+mod rewind;
 mod share;
 mod share_member;
 mod site;

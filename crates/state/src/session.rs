@@ -14,7 +14,7 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_codec::{Text, Thin};
 
-use crate::command::{Identity, SessionExpiry, SubscribeFilter};
+use crate::command::{Identity, SessionExpiry, SubscribeFilter, Voucher};
 use crate::deferred::Deferred;
 use crate::drops::Drops;
 use crate::encode::{POSITIONS, flag_and_voucher, issuer, put_flag_and_voucher, put_issuer};
@@ -99,6 +99,11 @@ impl Session {
             Presence::Online(owner) => Some(owner),
             Presence::Offline { .. } => None,
         }
+    }
+
+    /// Whether every replica speaks level 3. A partition does not know the level, but only a CONNECT of level 3 names a voucher.
+    pub(crate) fn is_of_level_3(&self) -> bool {
+        self.principal.voucher != Voucher::Unsaid
     }
 
     /// The kind of its flow, if it is a flow's.

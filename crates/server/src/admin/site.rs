@@ -188,6 +188,15 @@ fn described(admin: &AdminState, status: &SiteStatus) -> SiteState {
                 .to_owned(),
         );
     }
+    if status.other.is_none()
+        && standing.is_some_and(|standing| standing.role.serves() && standing.mirror.is_on())
+    {
+        problems.push(
+            "acknowledgements wait for the standby, which cannot be reached: bring it back, or set site.acknowledge = \"local\" \
+             and restart the nodes"
+                .to_owned(),
+        );
+    }
     let mut state = SiteState {
         name: admin.site_name.as_deref().unwrap_or_default().to_owned(),
         role: if is_unleased {

@@ -23,7 +23,7 @@ use crate::ids::{LogIndex, SiteId, SiteTerm, Timestamp};
 use crate::record::{Key, RestoreError, kind};
 use crate::site::apply::Follow;
 use crate::site::trail::Trail;
-use crate::site::{Arrived, Role, SiteCommand, Standing, Start, Takeover, Turn};
+use crate::site::{Arrived, MirrorEpoch, Role, SiteCommand, Standing, Start, Takeover, Turn};
 
 /// Why a standby refuses to change what both sites share.
 pub const PASSIVE_SITE: &str = "this site is not active: repeat the command at the active site";
@@ -70,10 +70,12 @@ impl Control {
         self.standing.as_ref()
     }
 
-    /// Whether the active site waits for this one before it acknowledges, as far as it was followed.
+    /// Whether the active site waits for a group here whose log has this epoch, as far as it was followed. An older epoch may have come
+    /// with a fill, during which nothing waited.
     #[must_use]
-    pub fn is_mirror(&self) -> bool {
-        self.guest.as_ref().and_then(|guest| guest.standing()).is_some_and(|standing| standing.is_mirrored)
+    pub fn is_waited_for(&self, epoch: MirrorEpoch) -> bool {
+        let theirs = self.guest.as_ref().and_then(|guest| guest.standing());
+        epoch.is_on() && theirs.is_some_and(|standing| standing.mirror == epoch)
     }
 
     /// This site's own part as the first entry of its last reign has left it.

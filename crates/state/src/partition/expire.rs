@@ -4,7 +4,6 @@
 //! Invariants: no session ends early, and no client resumes an overdue one. Wills have timers of their own, which do not wait.
 //! Limits: `EXPIRED_AT_ONCE_MAX`, `EXPIRY_WAIT_MS_MAX`. Spec: contract D13. See: docs/decisions/0074-routes-end-in-steps.md.
 
-use crate::command::Voucher;
 use crate::effect::{DropReason, Effect};
 use crate::ids::{CONTROL, Timestamp};
 use crate::limits::{EXPIRED_AT_ONCE_MAX, EXPIRY_WAIT_MS_MAX};
@@ -50,8 +49,7 @@ impl Partition {
     }
 }
 
-/// Below level 3, a replica may run a program that ends all sessions at once. A partition does not know the level, but only a CONNECT of
-/// level 3 names a voucher.
+/// Below level 3, a replica may run a program that ends all sessions at once.
 fn may_end_late(session: &Session) -> bool {
-    session.principal.voucher != Voucher::Unsaid
+    session.is_of_level_3()
 }

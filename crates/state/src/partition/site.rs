@@ -10,8 +10,7 @@ use super::Partition;
 use crate::effect::Effect;
 use crate::group_state::{Apply, apply_batch};
 use crate::hash::records_hash;
-use crate::ids::{LogIndex, SessionId, SiteTerm, Timestamp};
-use crate::session::dirty;
+use crate::ids::{LogIndex, SiteTerm, Timestamp};
 use crate::site::apply::Follow;
 use crate::site::trail::{Trail, is_of_trail};
 use crate::site::{Arrived, Start, Takeover, Turn};
@@ -55,19 +54,7 @@ impl Partition {
         }
         self.parted.prolong(Timestamp(self.state.now.0.saturating_add(takeover.return_ms)));
         if !takeover.is_whole {
-            self.distrust_packet_ids();
-        }
-    }
-
-    /// Clients have gone on with QoS 2 exchanges that this site has not seen. An identifier that only one side takes for in use
-    /// would make it drop a new message as a repeat, so this side forgets the client's, and avoids those that it may have given.
-    fn distrust_packet_ids(&mut self) {
-        let all: Vec<SessionId> = self.sessions.iter_by_id().map(|session| session.id).collect();
-        for id in all {
-            let Some((session, marks)) = self.sessions.get_mut(id) else { continue };
-            session.inbound.clear();
-            session.inflight.skip_packet_ids();
-            marks.mark(session, dirty::INBOUND | dirty::DELIVERY);
+            self.rewound();
         }
     }
 

@@ -443,17 +443,10 @@ fn takeover_avoids_packet_identifiers_only_if_entries_may_be_missing() {
 }
 
 #[test]
-fn repeated_promotions_stay_away_from_the_packet_identifiers_of_the_first_site() {
-    for promotions in 1..=12 {
-        let (mut east, _) = unfilled();
-        for _ in 0..promotions {
-            east.lead(LeaderCommand::Takeover(Box::new(takeover(SECOND, Start::Unplanned))));
-        }
-        received(&mut east);
-        let first =
-            east.group.machine.oldest_inflight_of(NODE, Incarnation(0)).next().unwrap().packet_id.get();
-        assert!((3000..62_000).contains(&first), "{first} after {promotions} promotions");
-    }
+fn mirror_epoch_has_the_documented_bytes() {
+    let mut batch = BatchBuilder::new(Timestamp(0));
+    batch.leader(LeaderCommand::Mirror(MirrorEpoch(0x0103)));
+    assert!(batch.finish().ends_with(&[5, 3, 1, 0, 0, 0, 0, 0, 0]));
 }
 
 #[test]
@@ -572,16 +565,19 @@ fn site_is_mirrored_only_when_the_standby_has_the_present_epoch() {
     east.order(SiteCommand::Mirror(true));
     east.group.one(Command::Site(SiteCommand::Mirrored(first)));
     west.follow(&mut east);
-    assert!(!east.standing().is_mirrored && !west.group.machine.is_mirror());
+    assert!(!east.standing().is_mirrored && !west.group.machine.is_waited_for(first));
+    assert!(west.group.machine.is_waited_for(east.standing().mirror), "before the status says so");
 
     east.order(SiteCommand::Mirrored(east.standing().mirror));
     east.order(SiteCommand::Mirror(true));
     west.follow(&mut east);
-    assert!(east.standing().is_mirrored && west.group.machine.is_mirror());
+    assert!(east.standing().is_mirrored);
     west.assert_ignores(|west| west.lead(LeaderCommand::Mirror(MirrorEpoch(9))));
 
     east.order(SiteCommand::Mirror(false));
     assert!(!east.standing().is_mirrored && !east.standing().mirror.is_on());
+    west.follow(&mut east);
+    assert!(!west.group.machine.is_waited_for(east.standing().mirror));
 }
 
 #[test]

@@ -7,7 +7,7 @@ use quorate_tests::Cluster;
 use quorate_tests::message::Message;
 use quorate_tests::raw::{Connect, Packet, Raw, publish_bytes};
 
-/// Enough for packet identifiers to go round three times.
+/// Enough for packet identifiers to go round at least three times.
 const MESSAGES: u64 = 200_000;
 
 /// Unacknowledged publishes of the publisher.

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::process::Output;
 
 use anyhow::{Context, Result, ensure};
-use quorate_tests::raw::{Connect, Raw};
+use quorate_tests::raw::{Connect, Packet, Raw, publish_bytes_2};
 use quorate_tests::{Cluster, Serve};
 use serde_json::Value;
 
@@ -62,7 +62,9 @@ fn single_node_goes_on_from_a_backup() -> Result<()> {
     ensure!(next_payloads(&mut offline, 2)? == ["one", "two"], "with its queue");
     let (mut publisher, _) = Raw::connect(port, &Connect::transient("pub"))?;
     publisher.publish_acked("a/b", b"three", false)?;
-    ensure!(next_payloads(&mut offline, 1)? == ["three"], "and its subscription");
+    let new = offline.receive()?;
+    ensure!(new.payload == b"three", "and its subscription");
+    ensure!(new.packet_id == Some(3), "a backup below level 3 is copied unchanged: {new:?}");
     node.signal("TERM")?;
     ensure!(node.wait()?.success(), "{}", node.log()?);
     ended(&node.run("restore backup --config quorate.toml")?, 69, "not empty")
@@ -116,6 +118,40 @@ fn single_node_goes_on_from_a_backup_of_three() -> Result<()> {
     ensure!(next_payloads(&mut waiting, 1)? == ["anew"], "what came after the backup is lost by nature");
     // Acknowledgements may have come after the cut: some messages come again.
     while held.receive()?.payload != b"anew" {}
+    Ok(())
+}
+
+#[test]
+fn new_message_is_not_taken_for_a_repeat_after_a_restore() -> Result<()> {
+    const PUBREL_1: [u8; 4] = [0x62, 2, 0, 1];
+    let mut cluster = Cluster::start("restore-once", 1)?;
+    let port = cluster.node(0).mqtt_port;
+    let connect = |client| Raw::connect(port, &Connect::durable(client)).map(|(raw, _)| raw);
+    let (mut publisher, mut subscriber) = (connect("pub")?, connect("sub")?);
+    subscriber.subscribe("a")?;
+    publisher.send(&publish_bytes_2("a", b"open", 1))?;
+    ensure!(publisher.read()? == Some(Packet::Pubrec { packet_id: 1, reason: 0 }));
+    subscriber.receive()?;
+    cluster.run(&format!("backup backup --admin http://{}", cluster.node(0).admin))?;
+    publisher.send(&PUBREL_1)?;
+    publisher.send(&publish_bytes_2("a", b"lost", 2))?;
+    let lost = subscriber.receive()?;
+
+    cluster.kill_all()?;
+    cluster.wipe(0)?;
+    cluster.run(&format!("restore backup --config {}", cluster.config_file(0).display()))?;
+    cluster.restart(0)?;
+    cluster.wait_ready(0)?;
+    let (mut publisher, mut subscriber) = (connect("pub")?, connect("sub")?);
+    publisher.send(&publish_bytes_2("a", b"new", 1))?;
+    publisher.send(&publish_bytes_2("a", b"last", 3))?;
+    let mut next = subscriber.receive()?;
+    // Its acknowledgement may have come after the cut.
+    if next.payload == b"open" {
+        next = subscriber.receive()?;
+    }
+    ensure!(next.payload == b"new", "the cluster has dropped a message: {next:?}");
+    ensure!(next.packet_id != lost.packet_id, "the subscriber may still hold this identifier");
     Ok(())
 }
 

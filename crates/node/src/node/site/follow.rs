@@ -12,7 +12,7 @@ use quorate_state::site::{Mode, Need, Progress, Role, SharedEntry, Step, needs};
 use quorate_state::{CONTROL, FillId, GroupId, LogIndex, NodeId, StreamId, StreamSeq};
 
 use super::{Node, leads_to};
-use crate::limits::{ENTRY_BYTES_MAX, SITE_GONE_WAIT, SITE_STALL};
+use crate::limits::{ENTRY_BYTES_MAX, ORIGIN_DRIFT_MS_MAX, SITE_GONE_WAIT, SITE_STALL};
 use crate::machine::Machine;
 use crate::site::lag::{Lag, Moment};
 use crate::site::{Marks, SiteMessage, SitePeer, Word, millis};
@@ -73,7 +73,10 @@ impl Node {
     pub(super) fn own_lag(&self) -> Option<Duration> {
         let standing = self.standing().filter(|standing| follows(standing.role))?;
         let now = millis(self.now).cast_signed();
-        let stored = self.groups.get(&CONTROL)?.clock(self.now).0.saturating_sub(standing.complete_at.0);
+        // A lag must not be too short. Replicated time omits an outage until there is a quorum, and then rounds it down.
+        let control = self.groups.get(&CONTROL)?;
+        let time = control.clock(self.now).max(control.tell_time(self.now, self.wall_time()).time);
+        let stored = time.0.saturating_sub(standing.complete_at.0) + 2 * ORIGIN_DRIFT_MS_MAX.unsigned_abs();
         let measured = (0..=self.config.cluster.partitions)
             .map(|group| self.site.following.lags.get(&GroupId(group)).and_then(Lag::complete_at))
             .min()

@@ -352,11 +352,12 @@ impl Node {
         });
         // A standby that was cut off has not heard that the other site stopped waiting. Only its own configuration can tell it.
         let waits_for_both = self.config.site.as_ref().is_some_and(|config| config.waits_for_both);
+        let is_waited_for = self.progress_of(id).is_some_and(|here| control.is_waited_for(here.mirror));
         Some(Takeover {
             term,
             start,
             return_ms: self.config.site.as_ref().map_or(0, |config| millis(config.return_time)),
-            is_whole: start != Start::Unplanned || waits_for_both && control.is_mirror(),
+            is_whole: start != Start::Unplanned || waits_for_both && is_waited_for,
             limits: control.limits().unwrap_or(self.config.partition.session_limits()),
             history,
         })

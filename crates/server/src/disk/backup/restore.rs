@@ -11,7 +11,8 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use quorate_config::{Config, StorageSettings};
-use quorate_state::{CONTROL, Control, Incarnation, LogIndex, RestoreError};
+use quorate_state::control::REWIND_LEVEL;
+use quorate_state::{CONTROL, Control, Incarnation, LogIndex, Partition, RestoreError};
 use quorate_storage::{AppliedMark, Bodies, BodyError, CheckpointError, CheckpointStore, IdentityError};
 
 use crate::disk::backup::content::{BackupContent, ContentError, Part};
@@ -164,7 +165,13 @@ impl Places<'_> {
     }
 
     fn put(&self, group: u32, records: Vec<(Bytes, Bytes)>) -> Result<(), CheckpointError> {
-        let records = records.into_iter().map(|(key, value)| (key.to_vec(), value.to_vec())).collect();
+        // Below that level another founder may run a program that copies the records, and replicas must be equal.
+        let stored = if self.summary.level >= REWIND_LEVEL { Partition::rewound_record } else { Some };
+        let records = records
+            .into_iter()
+            .filter_map(stored)
+            .map(|(key, value)| (key.to_vec(), value.to_vec()))
+            .collect();
         self.checkpoints.put_chunk(group, records)
     }
 

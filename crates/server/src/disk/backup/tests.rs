@@ -8,7 +8,7 @@ use bytes::Bytes;
 use quorate_config::{BootstrapNode, Config};
 use quorate_node::node::RestoredGroup;
 use quorate_state::command::RouteTarget;
-use quorate_state::{Control, GroupId, LogIndex, NodeId, NodeStatus};
+use quorate_state::{Control, GroupId, LogIndex, NodeId, NodeStatus, Partition};
 use quorate_storage::CheckpointStore;
 use quorate_storage::disk::faulty::{Fault, FaultKind, FaultyDisk, Operation};
 use quorate_storage::snapshot::{Chunk, Content};
@@ -71,6 +71,12 @@ fn record_map(group: &RestoredGroup) -> BTreeMap<Vec<u8>, Vec<u8>> {
     group.records.iter().map(|(key, value)| (key.to_vec(), value.to_vec())).collect()
 }
 
+fn rewound(partition: &Partition) -> BTreeMap<Vec<u8>, Vec<u8>> {
+    let records =
+        partition.records().filter_map(|(key, value)| Partition::rewound_record((key.into(), value.into())));
+    records.map(|(key, value)| (key.into(), value.into())).collect()
+}
+
 #[test]
 fn restored_node_starts_with_every_record_and_body_of_the_backup() {
     let old = OldCluster::busy();
@@ -89,7 +95,7 @@ fn restored_node_starts_with_every_record_and_body_of_the_backup() {
         let (term, vote, commit) = group.hard_state;
         assert_eq!((term, vote, commit), (3, 0, partition.applied().0));
         assert_eq!((group.checkpoint.index, group.last.0, group.start), (commit, commit, group.checkpoint));
-        assert_eq!(record_map(group), partition.records().collect(), "group {}", group.group.0);
+        assert_eq!(record_map(group), rewound(partition), "group {}", group.group.0);
         let mut from = LogIndex(0);
         while let Some(index) = partition.live_from(from) {
             let body = reader.body(group.group.0, index.0).unwrap().unwrap();
@@ -196,7 +202,7 @@ fn first_start_that_broke_off_is_done_again() {
     let recovered = opened.recover(&founding, &config.storage).unwrap();
     let found: Vec<u32> = recovered.groups.iter().map(|group| group.group.0).collect();
     assert_eq!(found, [0, 1], "group 2 is placed on the others");
-    assert_eq!(record_map(&recovered.groups[1]), old.partitions[0].records().collect());
+    assert_eq!(record_map(&recovered.groups[1]), rewound(&old.partitions[0]));
 }
 
 #[test]
@@ -280,7 +286,7 @@ fn restore_that_broke_off_starts_nothing_and_can_be_repeated() {
     }
     assert!(attempts > 5, "it broke off at several places: {attempts}");
     let (_, recovered) = recover(&config, 1, 1);
-    assert_eq!(record_map(&recovered.groups[1]), old.partitions[0].records().collect());
+    assert_eq!(record_map(&recovered.groups[1]), rewound(&old.partitions[0]));
 }
 
 #[test]

@@ -35,6 +35,18 @@ fn rest_is_given_although_the_active_site_is_heard_only_after_the_request() {
     assert_eq!(status, 200, "{said}");
 }
 
+#[test]
+fn lag_includes_the_time_that_the_standby_was_off() {
+    let mut sites = Sites::start("lag_off", SMALL).unwrap();
+    (0..2).for_each(|site| sites.site_mut(site).kill_all().unwrap());
+    let off_at = Instant::now();
+    wait_for("time to pass", || (off_at.elapsed() > Duration::from_secs(4)).then_some(())).unwrap();
+    // Alone, the node has no quorum to agree on the time.
+    sites.site_mut(1).restart(0).unwrap();
+    wait_for("a lag", || sites.state(1, 0, false).ok()?.lag_seconds).unwrap();
+    assert!(complete_at(&sites, 1, 0) <= off_at);
+}
+
 /// What became of the messages of a lost site.
 pub struct Loss {
     /// What the other site has.

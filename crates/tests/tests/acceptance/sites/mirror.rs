@@ -28,7 +28,8 @@ fn site_without_its_standby_continues_once_it_is_set_to_local() {
     let publisher = Device::start("publisher", &ports, &[]).unwrap();
     sites.site_mut(1).kill_all().unwrap();
     publisher.publish(message("alone", "held"), QoS::ExactlyOnce);
-    sites.wait(0, "to miss the other one", |state| state.other.is_none()).unwrap();
+    let state = sites.wait(0, "to miss the other one", |state| state.other.is_none()).unwrap();
+    assert!(state.problems.iter().any(|problem| problem.contains("site.acknowledge")), "{state:?}");
     assert_eq!((publisher.open(), subscriber.lines().len()), (1, 0));
 
     sites.site_mut(0).kill_all().unwrap();
