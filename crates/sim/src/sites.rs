@@ -7,11 +7,14 @@
 
 mod clients;
 mod disk;
+mod fates;
 mod fill;
 mod judge;
 mod links;
 mod operator;
+mod publishers;
 mod shell;
+mod subscribers;
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -82,10 +85,12 @@ pub struct Sites {
     trace: Fnv,
     hosts: Vec<shell::Host>,
     links: links::Links,
-    subscribers: [clients::Subscriber; clients::SUBSCRIBERS],
+    subscribers: [subscribers::Subscriber; fates::SUBSCRIBERS],
+    device: publishers::Outgoing,
     fill: fill::Fill,
     operator: operator::Operator,
     judge: judge::Judge,
+    fates: fates::Fates,
     broken: Option<(&'static str, String)>,
 }
 
@@ -96,7 +101,7 @@ impl Sites {
         let shape = Shape {
             nodes: *random.pick(&[3, 3, 3, 4]),
             partitions: *random.pick(&[1, 2, 2, 3]),
-            waits_for_both: random.permille(200),
+            waits_for_both: random.permille(300),
             automatic: random.permille(150).then_some(Duration::from_secs(15)),
             delay_max: Duration::from_millis(*random.pick(&[2, 20, 80])),
             lossy_permille: *random.pick(&[0, 0, 2, 10]),
@@ -113,9 +118,11 @@ impl Sites {
             hosts: (0..2 * shape.nodes).map(|_| shell::Host::new(&mut random)).collect(),
             links: links::Links::default(),
             subscribers: Default::default(),
+            device: publishers::Outgoing::default(),
             fill: fill::Fill::default(),
             operator: operator::Operator::new(&mut random, shape.waits_for_both, mutant),
             judge: judge::Judge::default(),
+            fates: fates::Fates::default(),
             broken: None,
             random,
             shape,
@@ -152,7 +159,8 @@ impl Sites {
                 self.schedule(BEAT, Occurrence::Beat);
                 self.tend_links();
                 self.observe();
-                self.tend_clients();
+                self.tend_publishers();
+                self.tend_subscribers();
                 self.tend_fill();
                 self.operate();
             }
@@ -242,12 +250,12 @@ mod tests {
 
     #[test]
     fn term_that_is_not_durable_is_noticed() {
-        check_noticed(Mutant::TermNotDurable, &[judge::ONE_ACTIVE]);
+        check_noticed(Mutant::TermNotDurable, &[fates::ONE_ACTIVE]);
     }
 
     #[test]
     fn early_promotion_is_noticed() {
-        check_noticed(Mutant::PromotionTooEarly, &[judge::ONE_ACTIVE]);
+        check_noticed(Mutant::PromotionTooEarly, &[fates::ONE_ACTIVE]);
     }
 
     #[test]

@@ -1,18 +1,13 @@
-//! The clients of two sites: a publisher at every node that serves, and durable subscribers that roam.
+//! The connections of the clients of two sites.
 //!
-//! A publisher sits on its node, so no cut keeps it from a site that wrongly acknowledges. Its QoS 2 messages and the subscriptions are
-//! commands that cross groups.
-//! Owns: both ends of their connections. Does not: repeat a message; one without an answer may be lost.
+//! Owns: the node's end of each, and the bytes between both ends. Does not: decide what a client sends; see `publishers` and `subscribers`.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::BytesMut;
 use quorate_access::{Policy, WallTime};
-use quorate_codec::{
-    Connect, Limits, Packet, PacketId, ProtocolVersion, Publish, PublishQoS, QoS, RetainHandling, Role,
-    Subscribe, SubscriptionOptions, TopicFilter, TopicName,
-};
+use quorate_codec::{Connect, Limits, Packet, ProtocolVersion, Role};
 use quorate_node::client::{Flows, Intake, Pressure};
 use quorate_node::edge::{ClientEvent, ClientOutput, LocalChange};
 use quorate_node::lease_requests::{Wait, Waiters};
@@ -21,26 +16,20 @@ use quorate_state::definitions::Revision;
 use quorate_state::{ConnId, Incarnation, NodeId, Owner, SiteTerm};
 
 use super::Sites;
-use crate::client::{ack, text};
-use crate::oracle::MessageId;
-use crate::payload;
-
-pub(super) const SUBSCRIBERS: usize = 2;
-
-/// Messages of one connection without an answer.
-const UNANSWERED_MAX: usize = 8;
+use super::publishers::Outgoing;
+use crate::client::text;
 
 const VERSION: ProtocolVersion = ProtocolVersion::V5;
 
-const SUBSCRIBER_QOS: [QoS; SUBSCRIBERS] = [QoS::AtLeastOnce, QoS::ExactlyOnce];
-
-#[derive(Default)]
-pub(super) struct Subscriber {
-    at: Option<(usize, ConnId)>,
-    /// When it next makes a connection.
-    moves_at: Duration,
-    /// Identifiers of QoS 2 messages that it has received. Until the PUBREL, another PUBLISH with one is a repeat [MQTT-4.3.3-10].
-    unreleased: BTreeSet<u16>,
+/// The client at the other end of a connection.
+pub(super) enum Who {
+    /// The publisher that sits on the node.
+    Resident(Outgoing),
+    /// The publisher that roams.
+    Device,
+    /// A client that comes once, with this message as its will.
+    Visitor(usize),
+    Subscriber(usize),
 }
 
 /// What a process keeps for its connections.
@@ -49,20 +38,18 @@ pub(super) struct Edge {
     pub(super) lease: (Duration, Incarnation),
     pub(super) requests: LeaseRequests,
     pub(super) waiters: Waiters,
-    connections: BTreeMap<ConnId, Connection>,
+    pub(super) connections: BTreeMap<ConnId, Connection>,
 }
 
-struct Connection {
+pub(super) struct Connection {
     client: Client,
-    /// `None` for the node's publisher.
-    subscriber: Option<usize>,
+    pub(super) who: Who,
     /// The site's term when it was made.
-    term: SiteTerm,
+    pub(super) term: SiteTerm,
     ends_at: Duration,
-    is_open: bool,
+    pub(super) is_open: bool,
     input: BytesMut,
     events: VecDeque<ClientEvent>,
-    unanswered: BTreeMap<u16, usize>,
 }
 
 impl Edge {
@@ -128,94 +115,45 @@ impl Edge {
 }
 
 impl Connection {
-    fn send(&mut self, packet: &Packet) {
+    pub(super) fn send(&mut self, packet: &Packet) {
         quorate_codec::encode(packet, VERSION, &mut self.input).expect("the clients' packets are valid");
     }
 }
 
 impl Sites {
-    pub(super) fn tend_clients(&mut self) {
-        for place in 0..self.hosts.len() {
-            if self
-                .edge(place)
-                .is_some_and(|edge| edge.connections.values().all(|it| it.subscriber.is_some()))
-            {
-                self.connect(place, None, Duration::from_secs(8));
-            } else if !self.operator.is_draining() && self.random.permille(400) {
-                self.publish(place);
-            }
-        }
-        for number in 0..SUBSCRIBERS {
-            let Subscriber { at, moves_at, .. } = self.subscribers[number];
-            let is_connected = at.is_some_and(|(place, conn)| {
-                self.edge(place).is_some_and(|edge| edge.connections.contains_key(&conn))
-            });
-            if is_connected || (self.now < moves_at && !self.operator.is_draining()) {
-                continue;
-            }
-            let (place, stay) = (self.random.below(self.hosts.len()), self.random.millis(500, 4000));
-            if let Some(conn) = self.connect(place, Some(number), stay) {
-                // It stays away for a while afterwards, so that messages wait through fills and switches.
-                let moves_at = self.now + stay + self.random.millis(0, 4000);
-                let subscriber = &mut self.subscribers[number];
-                (subscriber.at, subscriber.moves_at) = (Some((place, conn)), moves_at);
-            }
-        }
+    pub(super) fn is_connected(&self, is_client: impl Fn(&Who) -> bool) -> bool {
+        let processes = self.hosts.iter().filter_map(|host| host.process.as_ref());
+        processes.flat_map(|process| process.edge.connections.values()).any(|it| is_client(&it.who))
     }
 
-    fn edge(&mut self, place: usize) -> Option<&mut Edge> {
+    pub(super) fn edge(&mut self, place: usize) -> Option<&mut Edge> {
         Some(&mut self.hosts[place].process.as_mut()?.edge)
     }
 
-    fn connect(&mut self, place: usize, subscriber: Option<usize>, stay: Duration) -> Option<ConnId> {
+    /// Connects if the node serves. After `stay`, the connection breaks without a DISCONNECT.
+    pub(super) fn connect(
+        &mut self,
+        place: usize,
+        who: Who,
+        packet: Connect,
+        stay: Duration,
+    ) -> Option<ConnId> {
         let term = self.status(place, false).filter(|status| status.serves)?.standing?.term;
         self.sequence += 1;
         let (conn, now) = (ConnId(self.sequence), self.hosts[place].clock(self.now));
         let owner = Owner { node: self.node_at(place), incarnation: self.edge(place)?.lease.1, conn };
         let mut connection = Connection {
             client: Client::new(owner, self.settings.client.clone(), now),
-            subscriber,
+            who,
             term,
             ends_at: self.now + stay,
             is_open: false,
             input: BytesMut::new(),
             events: VecDeque::new(),
-            unanswered: BTreeMap::new(),
         };
-        let name = subscriber.map_or_else(|| self.name(place), |number| format!("s{number}"));
-        connection.send(&Packet::Connect(Box::new(Connect {
-            clean_start: subscriber.is_none(),
-            session_expiry_s: Some(u32::MAX),
-            ..Connect::new(VERSION, text(&name))
-        })));
+        connection.send(&Packet::Connect(Box::new(packet)));
         self.edge(place)?.connections.insert(conn, connection);
         Some(conn)
-    }
-
-    fn publish(&mut self, place: usize) -> Option<()> {
-        let (number, is_once) = (self.judge.messages(), self.random.permille(600));
-        let is_shared = number.is_multiple_of(6);
-        let topic = if is_shared { "jobs".to_owned() } else { format!("t/{}", number % 5) };
-        let is_ready = |it: &&mut Connection| {
-            it.subscriber.is_none() && it.is_open && it.unanswered.len() < UNANSWERED_MAX
-        };
-        let connection = self.edge(place)?.connections.values_mut().find(is_ready)?;
-        let packet_id = PacketId::new((number % 60_000) as u16 + 1)?;
-        connection.unanswered.insert(packet_id.get(), number);
-        connection.send(&Packet::Publish(Publish {
-            dup: false,
-            qos: if is_once {
-                PublishQoS::ExactlyOnce(packet_id)
-            } else {
-                PublishQoS::AtLeastOnce(packet_id)
-            },
-            retain: number.is_multiple_of(7),
-            topic: TopicName::new(text(&topic)).ok(),
-            properties: None,
-            payload: payload::make(MessageId { publisher: 0, seq: number as u64 }),
-        }));
-        self.published(place, is_shared);
-        Some(())
     }
 
     /// Works on all connections of a node, at both ends.
@@ -245,69 +183,20 @@ impl Sites {
     }
 
     fn receive(&mut self, place: usize, connection: &mut Connection, packet: Packet) {
-        let is_received = matches!(packet, Packet::PubRec(_));
-        match (packet, connection.subscriber) {
-            (Packet::ConnAck(answer), subscriber) if !answer.reason.is_failure() => {
-                connection.is_open = true;
-                let Some(number) = subscriber else { return };
-                self.resumed(number, connection.term, answer.session_present);
-                if !answer.session_present {
-                    self.subscribers[number].unreleased.clear();
-                }
-                let options = SubscriptionOptions {
-                    qos: SUBSCRIBER_QOS[number],
-                    no_local: false,
-                    retain_as_published: false,
-                    retain_handling: RetainHandling::Never,
-                };
-                // The last filter makes a new route now and then.
-                let filters = [
-                    "t/#".to_owned(),
-                    "$share/both/jobs".to_owned(),
-                    format!("other/{}", self.random.below(20)),
-                ];
-                connection.send(&Packet::Subscribe(Subscribe {
-                    packet_id: PacketId::new(1).expect("1 is not 0"),
-                    identifier: None,
-                    user_properties: Vec::new(),
-                    filters: filters
-                        .map(|it| (TopicFilter::new(text(&it)).expect("a valid filter"), options))
-                        .into(),
-                }));
+        if let Packet::ConnAck(answer) = &packet {
+            connection.is_open = !answer.reason.is_failure();
+        }
+        match connection.who {
+            _ if !connection.is_open => {}
+            Who::Subscriber(number) => self.subscriber_receives(number, place, connection, packet),
+            Who::Resident(_) | Who::Device | Who::Visitor(_) => {
+                self.publisher_receives(place, connection, &packet)
             }
-            (Packet::SubAck(answer), Some(number)) if !answer.reasons.iter().any(|it| it.is_failure()) => {
-                self.subscribed(number, connection.term);
-            }
-            (
-                Packet::Publish(Publish { qos: PublishQoS::ExactlyOnce(packet_id), payload, .. }),
-                Some(number),
-            ) => {
-                if self.subscribers[number].unreleased.insert(packet_id.get()) {
-                    self.delivered(number, QoS::ExactlyOnce, &payload);
-                } else {
-                    self.note(format!("s{number} takes packet {} for a repeat", packet_id.get()));
-                }
-                connection.send(&Packet::PubRec(ack(packet_id)));
-            }
-            (Packet::PubRel(release), Some(number)) => {
-                self.subscribers[number].unreleased.remove(&release.packet_id.get());
-                connection.send(&Packet::PubComp(ack(release.packet_id)));
-            }
-            (Packet::Publish(publish), Some(number)) => {
-                self.delivered(number, QoS::AtLeastOnce, &publish.payload);
-                if let Some(packet_id) = publish.qos.packet_id() {
-                    connection.send(&Packet::PubAck(ack(packet_id)));
-                }
-            }
-            (Packet::PubAck(answer) | Packet::PubRec(answer), None) => {
-                let message = connection.unanswered.remove(&answer.packet_id.get());
-                let Some(message) = message.filter(|_| !answer.reason.is_failure()) else { return };
-                self.acknowledged(place, connection.term, message);
-                if is_received {
-                    connection.send(&Packet::PubRel(ack(answer.packet_id)));
-                }
-            }
-            _ => {}
         }
     }
+}
+
+/// A CONNECT that resumes a session which never expires.
+pub(super) fn durable(name: &str) -> Connect {
+    Connect { clean_start: false, session_expiry_s: Some(u32::MAX), ..Connect::new(VERSION, text(name)) }
 }

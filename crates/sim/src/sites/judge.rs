@@ -1,39 +1,24 @@
-//! What two sites are judged by.
+//! What the groups of two sites are judged by.
 //!
-//! Owns: the fate of every message, and a shadow of each group that applies what its site has committed, entry by entry.
+//! Owns: a shadow of each group that applies what its site has committed, entry by entry. Does not: follow messages; see `fates`.
 //! Invariants: looking changes nothing that a node would notice. Spec: contract D17.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
-use std::hash::Hasher;
 
-use bytes::Bytes;
-use quorate_codec::QoS;
 use quorate_node::limits::TICK;
 use quorate_node::machine::Machine;
-use quorate_state::command::Batch;
 use quorate_state::site::{Mode, Progress, Role, Start};
-use quorate_state::{GroupId, LeaderCommand, LogIndex, SiteTerm, StreamId};
+use quorate_state::{GroupId, LogIndex, SiteTerm, StreamId};
 
-use super::clients::SUBSCRIBERS;
 use super::disk::FIRST;
 use super::{NAMES, Sites};
-use crate::payload;
-
-/// Nothing is acknowledged in a term after the first acknowledgement in a higher one.
-pub(super) const ONE_ACTIVE: &str = "D17-one-active-site";
 
 /// At the same position of the same reign, all replicas of both sites have the same state.
 pub(super) const PREFIX: &str = "D17-standby-is-prefix";
 
 /// A followed group has taken no command that its sender has not made, and forgotten none that its receiver has not taken.
 pub(super) const GROUPS_FIT: &str = "D17-groups-fit";
-
-/// A planned switch loses nothing, and a promotion nothing that is older than the lag shown or was confirmed by both sites.
-pub(super) const NO_LOSS: &str = "D17-loss-within-lag";
-
-/// QoS 2 stays exactly once through a planned switch, and through the promotion of a site that the other one has waited for.
-const ONCE: &str = "D17-exactly-once";
 
 pub(super) const LIVENESS: &str = "liveness";
 
@@ -42,120 +27,22 @@ const HASH_EVERY: u64 = 16;
 
 #[derive(Default)]
 pub(super) struct Judge {
-    messages: Vec<Fate>,
-    /// Since when each subscriber has its subscription.
-    subscribed: [Option<Duration>; SUBSCRIBERS],
-    highest_acknowledged: SiteTerm,
     /// Each site has shown that it has everything that was acknowledged before this moment.
     complete_at: [Duration; 2],
-    /// The terms that began with a promotion, and how complete their site was.
-    promotions: BTreeMap<SiteTerm, Duration>,
-    /// The messages before this one were sent before a promotion that may have lacked entries.
-    repeatable: usize,
     shadows: BTreeMap<(usize, GroupId), Machine>,
     /// The bytes of the history up to a position, and the hash of the state there.
     states: BTreeMap<(GroupId, SiteTerm, LogIndex), (u64, Option<u64>)>,
     roles: [Option<(Role, SiteTerm)>; 2],
 }
 
-struct Fate {
-    /// The subscribers that had subscribed before it was sent, and have not got it.
-    owed: [bool; SUBSCRIBERS],
-    /// It goes to a share group, so one subscriber is enough.
-    is_shared: bool,
-    /// How often it was delivered with QoS 2.
-    exact_deliveries: usize,
-    is_mirrored: bool,
-    acknowledged: Option<(SiteTerm, Duration)>,
-}
-
-impl Judge {
-    pub(super) fn messages(&self) -> usize {
-        self.messages.len()
-    }
-
-    fn is_current(&self, term: SiteTerm) -> bool {
-        self.promotions.range(term.next()..).next().is_none()
-    }
-
-    /// The status says that a promotion loses nothing. That includes what was acknowledged earlier in the term.
-    fn mirrored(&mut self, term: SiteTerm) {
-        for fate in &mut self.messages {
-            fate.is_mirrored |= fate.acknowledged.is_some_and(|(of, _)| of == term);
-        }
-    }
-
-    fn is_missing(&self, fate: &Fate) -> bool {
-        let Some((term, at)) = fate.acknowledged else { return false };
-        let may_be_lost = self.promotions.range(term.next()..).any(|(_, complete_at)| at >= *complete_at);
-        fate.owed.contains(&true) && (fate.is_mirrored || !may_be_lost)
-    }
-}
-
 impl Sites {
-    pub(super) fn is_mirrored(&self, place: usize) -> bool {
-        self.shape.waits_for_both
-            && self.status(place, false).and_then(|it| it.standing).is_some_and(|it| it.is_mirrored)
-    }
-
-    pub(super) fn published(&mut self, place: usize, is_shared: bool) {
-        let owed = self.judge.subscribed.map(|since| since.is_some());
-        self.judge.messages.push(Fate {
-            owed,
-            is_shared,
-            exact_deliveries: 0,
-            is_mirrored: self.is_mirrored(place),
-            acknowledged: None,
-        });
-    }
-
-    pub(super) fn acknowledged(&mut self, place: usize, term: SiteTerm, message: usize) {
-        self.trace.write_u128(self.now.as_micros());
-        let (highest, is_mirrored) = (self.judge.highest_acknowledged, self.is_mirrored(place));
-        if term < highest {
-            let seen =
-                format!("{} acknowledges in term {}, after term {} has", self.name(place), term.0, highest.0);
-            self.breaks(ONE_ACTIVE, seen);
-        }
-        self.judge.highest_acknowledged = term.max(highest);
-        let fate = &mut self.judge.messages[message];
-        (fate.acknowledged, fate.is_mirrored) = (Some((term, self.now)), fate.is_mirrored && is_mirrored);
-    }
-
-    pub(super) fn subscribed(&mut self, subscriber: usize, term: SiteTerm) {
-        if self.judge.is_current(term) {
-            self.judge.subscribed[subscriber].get_or_insert(self.now);
-        }
-    }
-
-    pub(super) fn resumed(&mut self, subscriber: usize, term: SiteTerm, is_present: bool) {
-        if !is_present && self.judge.is_current(term) && self.judge.subscribed[subscriber].is_some() {
-            self.breaks(NO_LOSS, format!("the session of s{subscriber} is gone in term {}", term.0));
-        }
-    }
-
-    pub(super) fn delivered(&mut self, subscriber: usize, qos: QoS, payload: &[u8]) {
-        let (Some(id), true) = payload::read(payload) else {
-            return self.breaks(NO_LOSS, format!("s{subscriber} gets a message that nobody has sent"));
-        };
-        let fate = &mut self.judge.messages[id.seq as usize];
-        fate.owed[subscriber] = false;
-        if fate.is_shared {
-            fate.owed.fill(false);
-        }
-        fate.exact_deliveries += usize::from(qos == QoS::ExactlyOnce);
-    }
-
     /// A node has learnt that its site is the active one.
     pub(super) fn observe_reign(&mut self, place: usize) {
         let control = self.status(place, false).and_then(|status| status.groups.first().copied());
         let Some((_, Progress { reign, .. }, _)) = control else { return };
-        let complete_at = self.judge.complete_at[self.site_of(place)];
-        if reign.start == Start::Unplanned && !self.judge.promotions.contains_key(&reign.term) {
-            self.judge.promotions.insert(reign.term, complete_at);
-            for since in &mut self.judge.subscribed {
-                since.take_if(|since| *since >= complete_at);
-            }
+        if reign.start == Start::Unplanned {
+            let site = self.site_of(place);
+            self.fates.promoted(site, reign.term, self.judge.complete_at[site]);
         }
     }
 
@@ -164,8 +51,10 @@ impl Sites {
         for (site, name) in NAMES.iter().enumerate() {
             self.check_fit(site);
             let Some((place, status)) = self.leader(site) else { continue };
-            if let Some(standing) = status.standing.as_ref().filter(|it| it.is_mirrored && status.serves) {
-                self.judge.mirrored(standing.term);
+            match status.standing.as_ref().filter(|_| status.serves) {
+                Some(standing) if self.is_mirrored(place) => self.fates.mirrored(1 - site, standing.term),
+                Some(_) => self.fates.no_longer_mirrored(),
+                None => {}
             }
             let role = status.standing.map(|standing| (standing.role, standing.term));
             if std::mem::replace(&mut self.judge.roles[site], role) != role {
@@ -199,9 +88,6 @@ impl Sites {
                     shadow
                         .apply(entry.index, (&entry.context, &entry.data), &mut Vec::new())
                         .expect("a node has applied it");
-                    if !entry.context.is_empty() && takes_over_with_loss(&entry.data) {
-                        self.judge.repeatable = self.judge.messages.len();
-                    }
                 } else {
                     shadow.skip(entry.index);
                 }
@@ -267,18 +153,7 @@ impl Sites {
     /// # Errors
     /// What is not delivered yet, was repeated, or is not equal on both sites.
     pub(super) fn at_rest(&mut self) -> Result<(), (&'static str, String)> {
-        let mut fates = self.judge.messages.iter().enumerate();
-        if let Some((number, fate)) = fates.find(|(_, fate)| self.judge.is_missing(fate)) {
-            let (acknowledged, promotions) = (fate.acknowledged, &self.judge.promotions);
-            return Err((
-                NO_LOSS,
-                format!("message {number} of {acknowledged:?} is not delivered; promotions: {promotions:?}"),
-            ));
-        }
-        let mut exact = self.judge.messages.iter().enumerate().skip(self.judge.repeatable);
-        if let Some((number, fate)) = exact.find(|(_, fate)| fate.exact_deliveries > 1) {
-            return Err((ONCE, format!("message {number} is delivered {} times", fate.exact_deliveries)));
-        }
+        self.fates.are_settled()?;
         let mut positions: Vec<_> =
             (0..self.hosts.len()).flat_map(|place| self.check_replicas(place)).collect();
         positions.sort_unstable();
@@ -286,13 +161,11 @@ impl Sites {
         if positions.len() != self.shape.partitions as usize + 1 {
             return Err((LIVENESS, format!("replicas stay at different positions: {positions:?}")));
         }
-        let acknowledged = self.judge.messages.iter().filter(|fate| fate.acknowledged.is_some()).count();
-        self.note(format!("{acknowledged} of {} messages were acknowledged", self.judge.messages.len()));
+        self.note(format!(
+            "{} of {} messages were acknowledged",
+            self.fates.acknowledged(),
+            self.fates.messages()
+        ));
         Ok(())
     }
-}
-
-fn takes_over_with_loss(data: &Bytes) -> bool {
-    let mut commands = Batch::decode(data).into_iter().flat_map(|batch| batch.leader);
-    commands.any(|command| matches!(command, LeaderCommand::Takeover(takeover) if !takeover.is_whole))
 }

@@ -1,7 +1,7 @@
 //! The course of a run with two sites: what befalls them, and what their operator does about it.
 //!
 //! Owns: the episodes, the small faults between them, and the deadlines at the end.
-//! Invariants: the operator never overrules the arbiter, so no episode excuses two sites that acknowledge.
+//! Invariants: the operator overrules the arbiter only when the old site is off, so no episode excuses two sites that acknowledge.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -39,9 +39,15 @@ enum Step {
     LeaveNodeBehind,
     /// Until a node of the active site shows that acknowledgements wait for both sites.
     AwaitMirror,
+    /// All nodes restart with `acknowledge = "local"`.
+    StopWaiting,
+    /// Until a subscriber gets a SUBACK. What is then under way between the sites is lost, and they stay cut.
+    CutAtSubAck,
     Switch,
     /// Until the site serves.
     Promote(Side),
+    /// The same for the standby, on the operator's word that the other site is off.
+    Force,
     PowerOff(Side),
     CutSites,
     CutArbiter(Side),
@@ -83,7 +89,7 @@ impl Operator {
             steps.extend([Step::Wait(random.millis(1000, 3000)), Step::Heal]);
         }
         steps.extend([Step::Calm, Step::Settle, Step::Wait(Duration::from_secs(1)), Step::Settle]);
-        steps.extend(waits_for_both.then_some(Step::AwaitMirror));
+        steps.extend((waits_for_both && !steps.contains(&Step::StopWaiting)).then_some(Step::AwaitMirror));
         steps.push_back(Step::Drain);
         let (step_began, wished_at) = (Duration::ZERO, Duration::ZERO);
         Operator {
@@ -120,12 +126,15 @@ impl Operator {
 fn episode(random: &mut Random, must_isolate: bool) -> Vec<Step> {
     let (short, long) = (Step::Wait(random.millis(0, 2000)), Step::Wait(random.millis(0, 16_000)));
     let (lost, left) = *random.pick(&[(Side::Active, Side::Standby), (Side::Standby, Side::Active)]);
-    match random.below(8).max(if must_isolate { 7 } else { 0 }) {
+    match if must_isolate { usize::MAX } else { random.below(11) } {
         0 | 1 => vec![Step::Switch, short],
         2 => vec![Step::Switch, short, Step::PowerOff(lost), Step::Promote(left)],
         3 => vec![Step::PowerOff(Side::Active), Step::Promote(Side::Standby)],
         4 => vec![Step::CutSites, short, Step::PowerOff(lost), short],
         5 => vec![Step::Switch, short, Step::CutSites, Step::Promote(left)],
+        6 => vec![Step::CutAtSubAck, Step::PowerOff(Side::Active), Step::Promote(Side::Standby)],
+        7 => vec![Step::PowerOff(Side::Active), Step::Force],
+        8 => vec![Step::CutSites, Step::StopWaiting, long, Step::PowerOff(lost), Step::Promote(left)],
         _ => vec![
             Step::CutSites,
             long,
@@ -174,25 +183,22 @@ impl Sites {
                 if self.places_of(self.operator.active).any(|place| self.is_mirrored(place)) => {}
             Step::AwaitMirror => return Err((judge::LIVENESS, "acknowledgements do not wait".to_owned())),
             Step::Switch => self.wish(self.operator.active, Wish::Switch),
-            Step::Promote(side) => {
-                let site = self.operator.site(side);
-                let status = self.leader(site).map(|(_, status)| status);
-                match status.and_then(|status| Some((status.standing?.role, status.serves))) {
-                    Some((Role::Active, true) | (Role::New | Role::Filling, _)) => return Ok(()),
-                    Some((Role::Standby | Role::Handed | Role::Fenced, _)) => {
-                        self.wish_again(site, Wish::Promote { is_forced: false })
-                    }
-                    _ => {}
-                }
-                return Err((judge::LIVENESS, format!("{} does not serve", NAMES[site])));
+            Step::Promote(side) => return self.promote(self.operator.site(side), false),
+            Step::Force => return self.promote(self.operator.site(Side::Standby), true),
+            Step::StopWaiting => {
+                self.shape.waits_for_both = false;
+                self.fates.no_longer_mirrored();
+                (0..self.hosts.len()).for_each(|place| self.restart(place));
             }
+            Step::CutAtSubAck if self.links.cuts.contains(&(0, 1)) => {}
+            Step::CutAtSubAck => return Err((judge::LIVENESS, "nobody gets a SUBACK".to_owned())),
             Step::PowerOff(side) => {
                 for place in self.places_of(self.operator.site(side)) {
                     self.hosts[place].is_off = true;
                     self.kill(place);
                 }
             }
-            Step::CutSites => self.links.cuts.extend([(0, 1)]),
+            Step::CutSites => self.cut_sites(),
             Step::CutArbiter(side) => self.links.cuts.extend([(self.operator.site(side), THIRD)]),
             Step::RestartArbiter => {
                 self.links.cuts.retain(|(_, other)| *other != THIRD);
@@ -210,6 +216,29 @@ impl Sites {
             Step::Drain => return self.at_rest(),
         }
         Ok(())
+    }
+
+    pub(super) fn strike_at_suback(&mut self) {
+        if self.operator.steps.front() == Some(&Step::CutAtSubAck) {
+            self.cut_sites();
+        }
+    }
+
+    fn cut_sites(&mut self) {
+        self.links.cuts.insert((0, 1));
+        self.tend_links();
+    }
+
+    fn promote(&mut self, site: usize, is_forced: bool) -> Result<(), (&'static str, String)> {
+        let status = self.leader(site).map(|(_, status)| status);
+        match status.and_then(|status| Some((status.standing?.role, status.serves))) {
+            Some((Role::Active, true) | (Role::New | Role::Filling, _)) => return Ok(()),
+            Some((Role::Standby | Role::Handed | Role::Fenced, _)) => {
+                self.wish_again(site, Wish::Promote { is_forced })
+            }
+            _ => {}
+        }
+        Err((judge::LIVENESS, format!("{} does not serve", NAMES[site])))
     }
 
     fn settle(&mut self, taken: Duration) -> Result<(), String> {

@@ -23,7 +23,7 @@ use quorate_state::{Control, GroupId, Incarnation, LogIndex, NodeId, StreamSeq};
 
 use super::clients::Edge;
 use super::disk::Disk;
-use super::{NAMES, Occurrence, Sites, judge};
+use super::{NAMES, Occurrence, Sites, fates};
 use crate::client::text;
 use crate::mutant::Mutant;
 use crate::random::Random;
@@ -98,6 +98,7 @@ impl Sites {
             return;
         }
         host.incarnation.0 += 1;
+        host.paused_until = Duration::ZERO;
         let (incarnation, disk, now) = (host.incarnation, host.disk.clone(), host.clock(self.now));
         let seed = self.random.next();
         let config = NodeConfig {
@@ -118,7 +119,7 @@ impl Sites {
                 has_arbiter: true,
                 waits_for_both: self.shape.waits_for_both,
                 automatic: self.shape.automatic,
-                return_time: Duration::from_secs(30),
+                return_time: Duration::from_secs(6),
             }),
         };
         let mut groups = disk.restore();
@@ -132,7 +133,8 @@ impl Sites {
             run,
             edge: Edge::new(node.id(), self.shape.partitions),
             node,
-            inbox: Vec::new(),
+            // The worker reads the clock before its first turn.
+            inbox: vec![self.wall_clock()],
             is_work_scheduled: false,
             awake_turns: 0,
             writes: Vec::new(),
@@ -141,6 +143,10 @@ impl Sites {
         }));
         self.note(format!("{} starts", self.name(place)));
         self.schedule(Duration::ZERO, Occurrence::Tick(place, run));
+    }
+
+    fn wall_clock(&self) -> Event {
+        Event::WallClock(WallTime(WALL_CLOCK_AT_START_MS + self.now.as_millis() as i64))
     }
 
     /// Gives a node an event soon, if it runs.
@@ -173,7 +179,7 @@ impl Sites {
         if self.hosts[place].paused_until > self.now {
             return;
         }
-        self.report(place, Event::WallClock(WallTime(WALL_CLOCK_AT_START_MS + self.now.as_millis() as i64)));
+        self.report(place, self.wall_clock());
         self.report(place, Event::Tick);
         if self.random.permille(20) {
             let group = GroupId(self.random.below(self.shape.partitions as usize + 1) as u32);
@@ -216,7 +222,7 @@ impl Sites {
     }
 
     fn act(&mut self, place: usize, run: u64, action: Action) {
-        let first = self.places_of(self.site_of(place)).start;
+        let (first, partitions) = (self.places_of(self.site_of(place)).start, self.shape.partitions);
         let Some(process) = self.process(place, run) else { return };
         match action {
             Action::Send(to, message) => {
@@ -257,13 +263,18 @@ impl Sites {
             Action::Site { is_passive: false, .. } => self.observe_reign(place),
             Action::Note(Note::BodyUnreadable(group, index)) => {
                 self.breaks(
-                    judge::NO_LOSS,
+                    fates::NO_LOSS,
                     format!("{} has given up the body {group}/{index}", self.name(place)),
                 );
             }
             Action::Note(note) => self.note(format!("{}: {note:?}", self.name(place))),
-            // The clients have no wills, and no subscriptions but durable ones.
-            Action::HandOver(_) | Action::RouteWill { .. } => {}
+            Action::RouteWill { group, will, message, .. } => {
+                let found = process.edge.routing.matches(message.message.topic.as_str());
+                let targets = found.targets(&message.message, partitions);
+                self.report(place, Event::WillRouted { group, will, targets });
+            }
+            // All subscriptions are durable.
+            Action::HandOver(_) => {}
             Action::Site { .. }
             | Action::Peers(_)
             | Action::Duty(_)
