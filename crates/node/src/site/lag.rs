@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 
 use quorate_state::LogIndex;
-use quorate_state::site::Progress;
+use quorate_state::site::{Mode, Progress};
 
 use crate::limits::LAG_REPORTS_MAX;
 
@@ -39,7 +39,8 @@ impl Lag {
             self.complete_at = self.complete_at.max(Some(at));
         }
         // After a break no report tells of the entries in between, but none of them is older than the last one here.
-        if let Some((there, at)) = self.last {
+        // The time of a group that has handed over stands still, so it says nothing about their age.
+        if let Some((there, at)) = self.last.filter(|(there, _)| there.mode == Mode::Writing) {
             let behind = there.time.0.saturating_sub(here.time.0).cast_signed();
             self.complete_at = self.complete_at.max(Some(at.saturating_sub(behind)));
         }
@@ -57,7 +58,7 @@ impl Lag {
 
 #[cfg(test)]
 mod tests {
-    use quorate_state::site::{Mode, Reign};
+    use quorate_state::site::Reign;
     use quorate_state::{FillId, Timestamp};
 
     use super::*;
@@ -65,7 +66,7 @@ mod tests {
     fn at(position: u64, time: u64) -> Progress {
         let (position, time) = (LogIndex(position), Timestamp(time));
         Progress {
-            mode: Mode::Following,
+            mode: Mode::Writing,
             fill: FillId(1),
             reign: Reign::default(),
             position,
@@ -88,5 +89,17 @@ mod tests {
         assert_eq!(lag.complete_at(), Some(30_100));
         lag.reached(at(900, 68_000));
         assert_eq!(lag.complete_at(), Some(60_100));
+    }
+
+    #[test]
+    fn lag_grows_while_the_last_entries_of_a_switch_are_missing() {
+        let mut lag = Lag::default();
+        lag.told(at(5, 1_000), 100);
+        lag.reached(at(5, 1_000));
+        lag.told(Progress { mode: Mode::Following, ..at(9, 1_500) }, 20_000);
+        lag.reached(at(5, 1_000));
+        assert_eq!(lag.complete_at(), Some(100));
+        lag.reached(at(9, 1_500));
+        assert_eq!(lag.complete_at(), Some(20_000));
     }
 }
