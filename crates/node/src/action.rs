@@ -70,6 +70,13 @@ pub enum Action {
     /// Find out when all that was handed over until now has reached the other nodes, and answer with `Event::HandOversArrived` of
     /// this number. One at a time.
     FollowHandOvers(u64),
+    /// Answer with `Event::RetainsCut` and [`crate::Routing::cut_retains`].
+    CutRetains {
+        /// The node that has asked for a flush.
+        from: NodeId,
+        /// Its number for the flush.
+        query: u64,
+    },
     /// The route table changed.
     Route {
         /// Filter.

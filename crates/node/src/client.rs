@@ -585,7 +585,9 @@ impl Client {
             ClientEvent::Received { packet_ids } => self.receipt_is_durable(&packet_ids),
             ClientEvent::Marked(number) => self.subscribing.marked(number),
             ClientEvent::Subscribed { packet_id, reasons, retained } => {
-                if !retained {
+                if retained {
+                    self.outgoing.expect_read(now);
+                } else {
                     self.outgoing.retained_ended();
                 }
                 self.subscribed(packet_id.into_inner(), &reasons, out)

@@ -21,6 +21,7 @@ use crate::durable::Durable;
 use crate::lease_requests::RequestNumber;
 use crate::limits::QUEUED_COPY_BYTES_MAX;
 use crate::peer::PeerMessage;
+use crate::pending_retain::PendingRetain;
 
 /// Number of a QoS 1 publish, or of a publish to be retained, on its connection; counts from 1.
 pub type PublishNumber = u64;
@@ -37,6 +38,8 @@ pub enum ClientRequest {
         number: PublishNumber,
         /// Group and encoded `Command::Publish`.
         targets: Vec<(GroupId, Bytes)>,
+        /// Set if it is to be retained.
+        retain: Option<PendingRetain>,
     },
     /// A QoS 2 publish of a durable session, for its home partition. Answer: `PublishApplied`. The node hands it to direct
     /// receivers itself when it was not applied before, even if the connection has ended by then.
@@ -49,6 +52,8 @@ pub enum ClientRequest {
         command: Bytes,
         /// The message, when there are direct receivers.
         direct: Option<Arc<DirectMessage>>,
+        /// Set if it is to be retained.
+        retain: Option<PendingRetain>,
     },
     /// A publish with an identifier, for the partition that decides on it. Answer: `PublishApplied`. Direct receivers get it as with
     /// `PublishOnce`.
@@ -190,6 +195,8 @@ pub struct IdentifiedPublish {
     pub targets: Vec<PublishTarget>,
     /// It has direct receivers too.
     pub has_direct: bool,
+    /// Set if it is to be retained.
+    pub retain: Option<PendingRetain>,
     /// The message.
     pub message: Message,
 }

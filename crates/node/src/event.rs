@@ -6,6 +6,7 @@ use crate::consensus::time::WallTime;
 use crate::edge::ClientRequest;
 use crate::lease_requests::RequestNumber;
 use crate::peer::PeerMessage;
+use crate::pending_retain::{PendingRetain, RetainCut};
 use crate::site::{SiteMessage, SitePeer};
 
 /// Something happened that the node must know.
@@ -93,6 +94,8 @@ pub enum Event {
         will: WillId,
         /// Where its message goes, beside direct receivers.
         targets: Vec<PublishTarget>,
+        /// Set if it is to be retained.
+        retain: Option<PendingRetain>,
     },
     /// Answer to `Action::RouteWill`: nobody is to get the will.
     WillDenied {
@@ -103,6 +106,15 @@ pub enum Event {
     },
     /// Answer to `Action::FollowHandOvers`.
     HandOversArrived(u64),
+    /// Answer to `Action::CutRetains`.
+    RetainsCut {
+        /// Echo.
+        from: NodeId,
+        /// Echo.
+        query: u64,
+        /// What was pending.
+        cut: RetainCut,
+    },
     /// Whether the log takes nothing more for now, from now on: too much waits for the disk. Entries of peers are then dropped, as if they
     /// were lost on their way, and none are proposed. The little that must be written all the same is still handed over: terms, votes,
     /// and one proposal per group while the disk hangs.

@@ -22,6 +22,7 @@ pub mod limits;
 pub mod machine;
 pub mod node;
 pub mod peer;
+pub mod pending_retain;
 pub mod routing;
 pub mod site;
 mod stream;

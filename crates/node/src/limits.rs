@@ -179,6 +179,15 @@ pub const RETAINED_PAGE_BYTES_MAX: usize = 256 * 1024;
 /// Filters for which a partition is asked before SUBACK whether anything is retained. More are read without asking: they share the cost.
 pub const BOUND_FILTERS_MAX: usize = 16;
 
+/// How long a SUBSCRIBE waits for retained messages that were routed without it: as long as a partition may take to replace a silent leader.
+pub const FLUSH_WAIT_MAX: Duration = Duration::from_secs(3);
+
+/// A flush without an answer is asked for again after this time.
+pub const FLUSH_ASK_AGAIN: Duration = Duration::from_millis(200);
+
+/// Flushes that a node has out; further SUBSCRIBEs gather for the next. Every pass of every node looks at each.
+pub const FLUSHES_MAX: usize = 32;
+
 /// Filters in one question for retained messages; for more there are further questions.
 pub const RETAINED_FILTERS_MAX: usize = 1024;
 

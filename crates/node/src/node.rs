@@ -33,6 +33,7 @@ mod placement;
 mod replicas;
 mod retained;
 mod retained_bounds;
+mod retained_flush;
 mod route_sweep;
 mod shares;
 mod site;
@@ -87,6 +88,7 @@ use losses::Losses;
 use placement::Changes;
 use retained::RetainedReads;
 use retained_bounds::RetainedBounds;
+use retained_flush::{FlushQuestions, Flushes, OutboxFlushes};
 use times::WallClock;
 use wills::Wills;
 
@@ -190,6 +192,11 @@ pub struct Node {
     retained: RetainedReads,
     /// SUBSCRIBEs waiting to learn up to which index retained messages count.
     retained_bounds: RetainedBounds,
+    /// SUBSCRIBEs waiting for retained messages that were routed without them.
+    flushes: Flushes,
+    /// The other side of those waits.
+    flush_questions: FlushQuestions,
+    outbox_flushes: OutboxFlushes,
     /// Wills being published, and the connections that wait for them.
     wills: Wills,
     /// Wills became due in this pass.
@@ -270,6 +277,9 @@ impl Node {
             losses: Losses::default(),
             retained: RetainedReads::default(),
             retained_bounds: RetainedBounds::default(),
+            flushes: Flushes::default(),
+            flush_questions: FlushQuestions::default(),
+            outbox_flushes: OutboxFlushes::default(),
             wills: Wills::default(),
             wills_due: false,
             deliveries: BTreeMap::new(),
@@ -359,9 +369,12 @@ impl Node {
                 let disk = record.disk;
                 self.push(CONTROL, &Command::NodeJoin { node: *record }, Op::Join(disk));
             }
-            Event::WillRouted { group, will, targets } => self.will_routed(group, will, targets),
+            Event::WillRouted { group, will, targets, retain } => {
+                self.will_routed(RoutedWill { group, will, targets, retain })
+            }
             Event::WillDenied { group, will } => self.will_denied(group, will),
             Event::HandOversArrived(number) => self.hand_overs_arrived(number),
+            Event::RetainsCut { from, query, cut } => self.flush_questions.cut((from, query), cut),
             Event::LogFull(full) => {
                 self.disk.set_log_full(full);
                 self.groups.wake_all();

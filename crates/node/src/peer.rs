@@ -126,6 +126,30 @@ pub enum PeerMessage {
     ControlApplied(LogIndex),
     /// From the control leader: every live node has applied control up to here.
     Barrier(LogIndex),
+    /// Ask a node to answer when it has these routes, and the retained messages that it has routed without them are stored. Not before
+    /// level 3.
+    RetainedFlush {
+        /// Echoed.
+        query: u64,
+        /// Streams into control, each with the position of its last route.
+        routes: Vec<(StreamId, StreamSeq)>,
+        /// Only messages for these partitions count.
+        groups: Vec<GroupId>,
+    },
+    /// Ask a partition's leader to answer when all that is now in one of its outboxes is applied. Not before level 3.
+    OutboxFlush {
+        /// Partition.
+        group: GroupId,
+        /// Destination of the outbox.
+        to: GroupId,
+        /// Echoed.
+        query: u64,
+    },
+    /// Answer to `RetainedFlush` and `OutboxFlush`.
+    Flushed {
+        /// Echo.
+        query: u64,
+    },
     /// Ask for the position up to which a partition's retained messages count for a new subscription.
     RetainedBoundQuery {
         /// Partition.
@@ -404,6 +428,27 @@ impl PeerMessage {
                 out.put_u8(12);
                 out.put_u64_le(index.0);
             }
+            PeerMessage::RetainedFlush { query, routes, groups } => {
+                out.put_u8(34);
+                out.put_u64_le(*query);
+                put_count(out, routes.len());
+                for (stream, seq) in routes {
+                    put_stream(out, CONTROL, *stream);
+                    out.put_u64_le(seq.0);
+                }
+                put_count(out, groups.len());
+                groups.iter().for_each(|group| out.put_u32_le(group.0));
+            }
+            PeerMessage::OutboxFlush { group, to, query } => {
+                out.put_u8(35);
+                out.put_u32_le(group.0);
+                out.put_u32_le(to.0);
+                out.put_u64_le(*query);
+            }
+            PeerMessage::Flushed { query } => {
+                out.put_u8(36);
+                out.put_u64_le(*query);
+            }
             PeerMessage::RetainedBoundQuery { group, query, filters, confirms } => {
                 out.put_u8(if filters.is_empty() { 18 } else { 31 });
                 out.put_u32_le(group.0);
@@ -591,6 +636,13 @@ impl PeerMessage {
             },
             11 => PeerMessage::ControlApplied(LogIndex(reader.u64("applied")?)),
             12 => PeerMessage::Barrier(LogIndex(reader.u64("applied")?)),
+            34 => read_retained_flush(&mut reader)?,
+            35 => PeerMessage::OutboxFlush {
+                group: GroupId(reader.u32("group")?),
+                to: GroupId(reader.u32("destination")?),
+                query: reader.u64("query")?,
+            },
+            36 => PeerMessage::Flushed { query: reader.u64("query")? },
             kind @ (18 | 31) => PeerMessage::RetainedBoundQuery {
                 group: GroupId(reader.u32("group")?),
                 query: reader.u64("query")?,
@@ -703,6 +755,17 @@ fn read_retained_read(reader: &mut Reader) -> Result<PeerMessage, Malformed> {
     let after = read_topic(reader)?;
     let room = RetainedRoom { messages: reader.u32("room")?, bytes: reader.u32("room")? };
     Ok(PeerMessage::RetainedRead { group, query, filters, after, room })
+}
+
+fn read_retained_flush(reader: &mut Reader) -> Result<PeerMessage, Malformed> {
+    let query = reader.u64("query")?;
+    let mut routes = Vec::new();
+    for _ in 0..reader.count(17, "route count")? {
+        let (CONTROL, stream) = read_stream(reader)? else { return Err(Malformed("group of a route")) };
+        routes.push((stream, StreamSeq(reader.u64("position")?)));
+    }
+    let groups = (0..reader.count(4, "group count")?).map(|_| reader.u32("group").map(GroupId));
+    Ok(PeerMessage::RetainedFlush { query, routes, groups: groups.collect::<Result<_, _>>()? })
 }
 
 fn read_bound_filters(reader: &mut Reader) -> Result<Vec<TopicFilter>, Malformed> {

@@ -13,17 +13,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_codec::{QoS, SubscriptionOptions, TopicFilter};
 use quorate_state::command::{RouteTarget, SubscribeFilter};
 use quorate_state::small_map::SmallMap;
 use quorate_state::topic_trie::TopicTrie;
-use quorate_state::{ConnId, GroupId, NodeId};
+use quorate_state::{ConnId, GroupId, Message, NodeId, PublishTarget};
 
 use crate::edge::{DirectDelivery, DirectMessage, LocalChange};
 use crate::limits::RESUMED_AT_ONCE_MAX;
 use crate::peer::PeerMessage;
+use crate::pending_retain::{PendingRetain, PendingRetains, RetainCut};
 use cache::LargeAnswers;
 pub use cache::RouteCache;
 use departed::Departed;
@@ -83,6 +84,8 @@ pub struct Routing {
     handed_over: AtomicU64,
     /// Publishers add to it while they read the table.
     large_answers: Mutex<LargeAnswers>,
+    /// As `large_answers`.
+    retains: Mutex<PendingRetains>,
     /// Filters of each connection, so that its end takes them all out.
     filters: BTreeMap<ConnId, BTreeSet<TopicFilter>>,
     /// Subscriptions of resumed sessions that `local` and `filters` do not have yet.
@@ -160,6 +163,7 @@ impl Routing {
             share_members: Members::default(),
             handed_over: AtomicU64::new(0),
             large_answers: Mutex::default(),
+            retains: Mutex::default(),
             filters: BTreeMap::new(),
             unindexed: BTreeMap::new(),
             departed: Departed::default(),
@@ -291,6 +295,29 @@ impl Routing {
         partitions.dedup();
         let local = self.local_matches(topic);
         Arc::new(RouteMatch { version: self.version, partitions, nodes, nodes_qos0, local, shares })
+    }
+
+    /// The partitions that a message goes to, and its token if it is to be retained.
+    #[must_use]
+    pub fn targets(&self, message: &Message) -> (Vec<PublishTarget>, Option<PendingRetain>) {
+        (self.matches(message.topic.as_str()).targets(message, self.partitions), self.begin_retain(message))
+    }
+
+    /// The token of a message, if it is to be retained. Take it before the table can change after the match.
+    #[must_use]
+    pub fn begin_retain(&self, message: &Message) -> Option<PendingRetain> {
+        let group = message.retain.then(|| retained_partition(message.topic.as_str(), self.partitions))?;
+        Some(self.retains().begin(group))
+    }
+
+    /// The retained messages that were routed until now, and are not stored yet.
+    #[must_use]
+    pub fn cut_retains(&self) -> RetainCut {
+        self.retains().cut()
+    }
+
+    fn retains(&self) -> MutexGuard<'_, PendingRetains> {
+        self.retains.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn local_matches(&self, topic: &str) -> Vec<LocalMatch> {

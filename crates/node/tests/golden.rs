@@ -206,6 +206,16 @@ fn frames_of_level_3() -> Vec<PeerMessage> {
             filters: vec![TopicFilter::new(Text::parse("a/#").unwrap()).unwrap()],
             confirms: Some(7),
         },
+        PeerMessage::RetainedFlush {
+            query: 10,
+            routes: vec![
+                (StreamId::Node(NodeId(2), Incarnation(3)), StreamSeq(4)),
+                (StreamId::Group(GroupId(5)), StreamSeq(6)),
+            ],
+            groups: vec![GroupId(7), GroupId(8)],
+        },
+        PeerMessage::OutboxFlush { group: GroupId(3), to: GroupId(4), query: 11 },
+        PeerMessage::Flushed { query: 11 },
     ]
 }
 
@@ -269,7 +279,7 @@ fn every_kind_of_frame_is_in_the_golden_file() {
     let kinds: std::collections::BTreeSet<String> =
         all.map(|frame| encoded(&frame)[2..4].to_owned()).collect();
     let expected: Vec<String> =
-        (1..=26).chain([28]).chain(30..=33).map(|kind| format!("{kind:02x}")).collect();
+        (1..=26).chain([28]).chain(30..=36).map(|kind| format!("{kind:02x}")).collect();
     assert_eq!(kinds.into_iter().collect::<Vec<_>>(), expected);
 }
 

@@ -574,11 +574,13 @@ impl ModelClient {
         let packet_id = self.next_packet_id();
         let Some(link) = &mut self.link else { return };
         let conn = link.conn;
+        // The flush before a retained read waits for the routes too, and would hide a broken barrier. No durable client reads such topics.
+        let skips_flush = self.plan.durable && self.number % 2 == 1;
         let options = SubscriptionOptions {
             qos: self.plan.qos,
             no_local: false,
             retain_as_published: false,
-            retain_handling: RetainHandling::Always,
+            retain_handling: if skips_flush { RetainHandling::Never } else { RetainHandling::Always },
         };
         let names: Vec<(TopicFilter, SubscriptionOptions)> = filters
             .iter()

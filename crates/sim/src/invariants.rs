@@ -18,6 +18,7 @@ mod one_owner;
 mod order;
 mod packet_identifiers;
 mod retained;
+mod retained_gap;
 mod revocation;
 mod session_expiry;
 mod session_present;
@@ -52,7 +53,7 @@ impl Broken {
 pub type Check = fn(&History) -> Result<(), Broken>;
 
 /// All of them, by the name of the promise.
-pub const ALL: [(&str, Check); 21] = [
+pub const ALL: [(&str, Check); 22] = [
     ("raft-election-safety", election_safety::check),
     ("raft-log-matching", log_matching::check),
     ("raft-leader-completeness", committed_before_leading::check),
@@ -66,6 +67,7 @@ pub const ALL: [(&str, Check); 21] = [
     ("D7-packet-identifiers", packet_identifiers::check),
     ("D8-at-most-once", at_most_once::check),
     ("D9-retained-register", retained::check),
+    ("D9-retained-gap", retained_gap::check),
     ("D10-subscription-barrier", subscription_barrier::check),
     ("D11-one-owner", one_owner::check),
     ("D11-session-present", session_present::check),

@@ -29,6 +29,8 @@ pub enum Mutant {
     RouteBarrierSkipped,
     /// A new subscription takes what other nodes had forwarded before it.
     SubscribeUnmarked,
+    /// A new subscription does not wait for retained messages that were routed without it.
+    RetainedUnflushed,
     /// A checkpoint keeps retained messages that were deleted.
     DeletionResurrected,
     /// A checkpoint keeps subscriptions that were given up.
@@ -84,7 +86,7 @@ pub enum Mutant {
 }
 
 /// All of them, with the name on the command line and what they do.
-pub const ALL: [(Mutant, &str, &str); 36] = [
+pub const ALL: [(Mutant, &str, &str); 37] = [
     (Mutant::AckBeforeFsync, "ack-before-fsync", "the log is reported durable before its sync"),
     (Mutant::VoteNotPersisted, "vote-not-persisted", "votes and terms are not written to the log"),
     (
@@ -114,6 +116,11 @@ pub const ALL: [(Mutant, &str, &str); 36] = [
         Mutant::SubscribeUnmarked,
         "subscribe-unmarked",
         "a new subscription takes what other nodes had forwarded before it",
+    ),
+    (
+        Mutant::RetainedUnflushed,
+        "retained-unflushed",
+        "a new subscription does not wait for retained messages that were routed without it",
     ),
     (Mutant::DeletionResurrected, "deletion-resurrected", "a checkpoint keeps deleted retained messages"),
     (
@@ -198,6 +205,7 @@ impl Mutant {
         match self {
             Mutant::NoWallClock | Mutant::ClockOriginKept => features.nights,
             Mutant::RevocationUnawaited => features.revocations,
+            Mutant::RetainedUnflushed => features.retained && features.is_calm(),
             Mutant::SubscribeUnmarked => features.stalls && features.retained,
             _ => true,
         }

@@ -120,7 +120,8 @@ fn run_cluster(seed: u64, mutant: Option<Mutant>, trace: bool) -> Outcome {
     for (name, found) in invariants::check(&history) {
         // What is still on its way when a run gets stuck is not lost.
         if stuck.is_none()
-            || !["D1-no-acked-loss", "D10-subscription-barrier", "D14-share-groups"].contains(&name)
+            || !["D1-no-acked-loss", "D9-retained-gap", "D10-subscription-barrier", "D14-share-groups"]
+                .contains(&name)
         {
             broken.push((name.to_owned(), format!("at {:.6} s: {}", found.at.as_secs_f64(), found.what)));
         }

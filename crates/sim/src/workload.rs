@@ -124,7 +124,8 @@ pub fn clients(features: &Features, history: &mut History, random: &mut Random) 
         for number in 0..2 {
             plans.push(retained_writer(number, random));
         }
-        for number in 0..2 {
+        // Only a calm run shows a value that a reader has missed, and only if its SUBSCRIBE meets a publish.
+        for number in 0..if features.is_calm() { 8 } else { 2 } {
             plans.push(retained_reader(number, random));
         }
     }

@@ -129,6 +129,9 @@ pub const PREFETCH_LEVEL: u32 = 3;
 /// From this level on, the routes of a dead incarnation stay until a node withdraws them.
 pub const ROUTE_SWEEP_LEVEL: u32 = 3;
 
+/// From this level on, a SUBSCRIBE waits for the retained messages that other nodes have routed without it.
+pub const RETAINED_FLUSH_LEVEL: u32 = 3;
+
 /// What is fixed when a cluster is bootstrapped.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClusterConfig {

@@ -3,7 +3,7 @@
 //!
 //! Owns: the waiting messages, and when their wait ends. Does not: send or drop (see `direct`); defer the messages of a
 //! durable session's queue (its partition does).
-//! Invariants: messages leave in order of arrival; two values of one retained topic never swap places.
+//! Invariants: messages leave in order of arrival; a stored value never follows a live one that may be newer.
 //! Limits: as much again as a transient session may queue, then order gives way; RETAINED_STALL_MAX.
 //! See: docs/decisions/0054-retained-before-live.md.
 
@@ -27,14 +27,30 @@ pub(super) struct Deferred {
     enqueued: usize,
     messages: VecDeque<Queued>,
     bytes: usize,
-    /// How many of the messages were published with RETAIN, by topic.
-    values: BTreeMap<TopicName, usize>,
+    /// The node is reading, and has flushed only the messages that came before it began.
+    is_reading: bool,
+    /// The messages that were published with RETAIN, by topic.
+    values: BTreeMap<TopicName, Values>,
+}
+
+/// The waiting values of one topic.
+#[derive(Debug, Default)]
+struct Values {
+    count: usize,
+    /// The last is stored before the topic is read.
+    is_flushed: bool,
 }
 
 impl Deferred {
     /// Retained messages are coming.
     pub(super) fn expect_retained(&mut self, now: Duration) {
         (self.until, self.all_given) = (Some(now + RETAINED_STALL_MAX), false);
+    }
+
+    /// The node begins to read them.
+    pub(super) fn expect_read(&mut self, now: Duration) {
+        self.is_reading = true;
+        self.expect_retained(now);
     }
 
     /// So many retained messages are coming through the session's partition.
@@ -58,7 +74,7 @@ impl Deferred {
 
     /// The node has no more retained messages.
     pub(super) fn all_given(&mut self) {
-        self.all_given = true;
+        (self.all_given, self.is_reading) = (true, false);
     }
 
     /// Ends the wait if it has stalled, or if the last retained message has been sent.
@@ -80,16 +96,17 @@ impl Deferred {
         self.bytes
     }
 
-    /// Whether a value of this retained topic waits. It may be older than the stored one, which therefore must not overtake it.
-    pub(super) fn has_value_of(&self, topic: &TopicName) -> bool {
-        self.values.contains_key(topic)
+    /// Whether values of this retained topic wait, and none is newer than the stored one, which therefore must not overtake them.
+    pub(super) fn has_older_value_of(&self, topic: &TopicName) -> bool {
+        self.values.get(topic).is_some_and(|values| values.is_flushed)
     }
 
     pub(super) fn push(&mut self, mut queued: Queued) {
         queued.compact();
         let message = &queued.message.message;
         if message.retain {
-            *self.values.entry(message.topic.clone()).or_default() += 1;
+            let values = self.values.entry(message.topic.clone()).or_default();
+            *values = Values { count: values.count + 1, is_flushed: !self.is_reading };
         }
         self.bytes += queued.bytes();
         self.messages.push_back(queued);
@@ -100,11 +117,11 @@ impl Deferred {
         self.bytes -= queued.bytes();
         let message = &queued.message.message;
         if message.retain
-            && let Entry::Occupied(mut count) = self.values.entry(message.topic.clone())
+            && let Entry::Occupied(mut values) = self.values.entry(message.topic.clone())
         {
-            *count.get_mut() -= 1;
-            if *count.get() == 0 {
-                count.remove();
+            values.get_mut().count -= 1;
+            if values.get().count == 0 {
+                values.remove();
             }
         }
         Some(queued)

@@ -56,6 +56,11 @@ impl Outgoing {
         self.deferred.get_or_insert_default().expect_retained(now);
     }
 
+    /// The node begins to read retained messages: live ones wait.
+    pub(super) fn expect_read(&mut self, now: Duration) {
+        self.deferred.get_or_insert_default().expect_read(now);
+    }
+
     /// Retained messages are coming through the queue of the durable session: live ones of QoS 0 must not overtake them.
     pub(super) fn expect_enqueued(&mut self, count: usize, now: Duration) {
         self.deferred.get_or_insert_default().expect_enqueued(count, now);
@@ -156,8 +161,11 @@ impl Client {
         out: &mut ClientOutput,
         now: Duration,
     ) {
-        let must_follow =
-            self.outgoing.deferred.as_ref().is_some_and(|deferred| deferred.has_value_of(&message.topic));
+        let must_follow = self
+            .outgoing
+            .deferred
+            .as_ref()
+            .is_some_and(|deferred| deferred.has_older_value_of(&message.topic));
         let message = Arc::new(DirectMessage::new(message));
         let identifiers = identifier.into_iter().collect();
         let queued =

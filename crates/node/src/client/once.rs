@@ -14,6 +14,7 @@ use sha2::{Digest, Sha256};
 
 use super::{Client, Phase};
 use crate::edge::IdentifiedPublish;
+use crate::pending_retain::PendingRetain;
 use crate::routing::RouteMatch;
 
 /// As the first user property, with the value `SECONDS:IDENTIFIER`.
@@ -53,7 +54,7 @@ impl Client {
     pub(super) fn identified(
         &self,
         identifier: &Identifier,
-        message: Message,
+        (message, retain): (Message, Option<PendingRetain>),
         route: &RouteMatch,
         token: &PublishToken,
     ) -> IdentifiedPublish {
@@ -88,7 +89,7 @@ impl Client {
             holds,
         };
         let targets = route.targets(&message, self.config.partitions);
-        IdentifiedPublish { group, once, targets, has_direct: route.has_direct(message.qos), message }
+        IdentifiedPublish { group, once, targets, has_direct: route.has_direct(message.qos), retain, message }
     }
 
     /// Two issuers may use one name for different people.

@@ -34,6 +34,7 @@ use super::{Client, Context, DurableSession, Intake, Phase, Pressure};
 use crate::durable::Durable;
 use crate::edge::{ClientOutput, ClientRequest, DirectMessage, PublishNumber, PublishOutcome};
 use crate::lease_requests::RequestNumber;
+use crate::pending_retain::PendingRetain;
 use crate::routing::{Draw, RouteCache, RouteMatch, retained_partition};
 use crate::system_topics::is_read_only;
 
@@ -357,7 +358,8 @@ impl Client {
             let group = retained_partition(message.topic.as_str(), self.config.partitions);
             let command = encode_publish(&message, true, false);
             let number = self.publishing.next_number();
-            out.requests.push(ClientRequest::Publish { number, targets: vec![(group, command)] });
+            let retain = context.routing.begin_retain(&message);
+            out.requests.push(ClientRequest::Publish { number, targets: vec![(group, command)], retain });
         }
         if route.has_direct(QoS::AtMostOnce) {
             self.hand_over(Some(&(route, Arc::new(DirectMessage::new(message)))), context, out);
@@ -520,6 +522,7 @@ impl Client {
         out: &mut ClientOutput,
     ) {
         let route = self.publishing.cache.lookup(context.routing, message.topic.as_str());
+        let retain = context.routing.begin_retain(&message);
         let number = self.publishing.next_number();
         // [MQTT-3.4.2-1] 0x10 tells the publisher that nobody has subscribed.
         let unmatched = route.is_empty() && !message.retain;
@@ -529,7 +532,7 @@ impl Client {
             // Of a transient session's packet identifier this connection knows all: the message was handed on.
             (Phase::Open { durable: None }, _) if token.is_repeated() => (0, None),
             (_, Some(identifier)) => {
-                let publish = Box::new(self.identified(&identifier, message, &route, &token));
+                let publish = Box::new(self.identified(&identifier, (message, retain), &route, &token));
                 self.send_under_lease(
                     needed,
                     ClientRequest::PublishIdentified { number, publish },
@@ -542,7 +545,7 @@ impl Client {
             (Phase::Open { durable: Some(session) }, None)
                 if token.qos() == QoS::ExactlyOnce && refusal.is_none() =>
             {
-                let request = self.publish_once(number, *session, message, &route, &token);
+                let request = self.publish_once(number, *session, (message, retain), &route, &token);
                 self.send_under_lease(needed, request, context, out);
                 (1, None)
             }
@@ -571,7 +574,7 @@ impl Client {
                 }
                 let outstanding = targets.len();
                 if !targets.is_empty() {
-                    out.requests.push(ClientRequest::Publish { number, targets });
+                    out.requests.push(ClientRequest::Publish { number, targets, retain });
                 }
                 let direct = route.has_direct(message.qos);
                 (outstanding, direct.then(|| (route, Arc::new(DirectMessage::new(message)))))
@@ -621,7 +624,7 @@ impl Client {
         &self,
         number: PublishNumber,
         session: DurableSession,
-        message: Message,
+        (message, retain): (Message, Option<PendingRetain>),
         route: &RouteMatch,
         token: &PublishToken,
     ) -> ClientRequest {
@@ -630,7 +633,7 @@ impl Client {
         let packet_id = token.packet_id();
         let direct = route.has_direct(message.qos).then(|| Arc::new(DirectMessage::new(message.clone())));
         let command = encode(&Command::PublishOnce { session, epoch, packet_id, targets, message });
-        ClientRequest::PublishOnce { number, group, command, direct }
+        ClientRequest::PublishOnce { number, group, command, direct, retain }
     }
 
     /// The groups that must apply a message before it is acknowledged, each with its command. Encoded here, where many

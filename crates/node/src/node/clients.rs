@@ -27,14 +27,17 @@ use crate::edge::{
     ClientEvent, ClientRequest, ConnectRequest, DirectMessage, Lineage, PublishNumber, PublishOutcome,
 };
 use crate::peer::PeerMessage;
+use crate::pending_retain::PendingRetain;
 
 /// What a command in this node's streams was for.
 #[derive(Debug)]
 pub(super) enum Op {
     Connect(ConnId),
     Publish(ConnId, PublishNumber),
-    PublishOnce(ConnId, PublishNumber, Option<Arc<DirectMessage>>),
-    PublishIdentified(ConnId, PublishNumber, Option<Arc<DirectMessage>>),
+    /// A publish in the partition that is to retain it.
+    Retain(ConnId, PublishNumber, PendingRetain),
+    PublishOnce(ConnId, PublishNumber, Option<Arc<DirectMessage>>, Option<PendingRetain>),
+    PublishIdentified(ConnId, PublishNumber, Option<Arc<DirectMessage>>, Option<PendingRetain>),
     /// Publishes wait until this partition has retained their messages.
     AskOutbox(GroupId, Vec<super::once::Unstored>),
     Subscribe(Box<Subscribing>),
@@ -48,8 +51,9 @@ pub(super) enum Op {
     Acknowledge(ConnId, usize),
     Release(ConnId, PacketId),
     Receive(ConnId, Vec<PacketId>),
-    Will(WillId),
+    Will(WillId, Option<PendingRetain>),
     AwaitWills(ConnId),
+    DeferLive(ConnId),
     Closed(ConnId),
     Join([u8; 16]),
     Operation(OperationNumber),
@@ -95,13 +99,17 @@ impl Node {
             | ClientRequest::PublishIdentified { .. }
                 if self.is_pausing() => {}
             ClientRequest::Connect(request) => self.connect(conn, *request),
-            ClientRequest::Publish { number, targets } => {
+            ClientRequest::Publish { number, targets, mut retain } => {
                 for (group, command) in targets {
-                    self.push_encoded(group, command, Op::Publish(conn, number));
+                    let op = match retain.take_if(|retain| retain.group() == group) {
+                        Some(retain) => Op::Retain(conn, number, retain),
+                        None => Op::Publish(conn, number),
+                    };
+                    self.push_encoded(group, command, op);
                 }
             }
-            ClientRequest::PublishOnce { number, group, command, direct } => {
-                self.push_encoded(group, command, Op::PublishOnce(conn, number, direct));
+            ClientRequest::PublishOnce { number, group, command, direct, retain } => {
+                self.push_encoded(group, command, Op::PublishOnce(conn, number, direct, retain));
             }
             ClientRequest::PublishIdentified { number, publish } => {
                 self.publish_identified(conn, number, *publish)
@@ -288,15 +296,20 @@ impl Node {
         match op {
             Op::Connect(conn) => self.connect_done(group, conn, reply, proof, now),
             Op::Publish(conn, number) => self.publish_done(conn, number, reply, proof),
-            Op::PublishOnce(conn, number, direct) => {
+            Op::Retain(conn, number, stored) => {
+                drop(stored);
+                self.publish_done(conn, number, reply, proof);
+            }
+            Op::PublishOnce(conn, number, direct, retain) => {
                 // Whoever repeats it gets no second hand-over, so this one must not depend on the connection.
                 if reply.is_none() {
                     self.actions.extend(direct.map(Action::HandOver));
+                    self.follow_outbox(group, retain);
                 }
                 self.publish_done(conn, number, reply, proof);
             }
-            Op::PublishIdentified(conn, number, direct) => {
-                self.identified_done(group, (conn, number), direct, reply, proof);
+            Op::PublishIdentified(conn, number, direct, retain) => {
+                self.identified_done(group, (conn, number), (direct, retain), reply, proof);
             }
             Op::AskOutbox(to, waiting) => self.outbox_told((group, to), waiting, reply.as_ref()),
             Op::Release(conn, packet_id) => self.release_done(conn, packet_id, reply, proof),
@@ -331,8 +344,9 @@ impl Node {
                     self.lost_session(conn);
                 }
             }
+            Op::DeferLive(conn) => self.live_deferred(conn, now),
             Op::Closed(conn) => self.client(conn, ClientEvent::Ended),
-            Op::Will(will) => self.will_done(group, will, reply, now),
+            Op::Will(will, retain) => self.will_done(group, (will, retain), reply, now),
             Op::AwaitWills(conn) => self.wills_answered(conn, reply),
             Op::Join(disk) => self.join_done(disk, reply),
             Op::Operation(number) => self.operated(number, reply),
@@ -580,7 +594,7 @@ impl Node {
         let retained = wanted_retained(filters, &existed);
         // A transient session promises nothing beyond its connection: what makes its SUBACK true is the barrier alone.
         let packet_id = Durable::committed(packet_id);
-        self.wait(Waiting { conn, packet_id, reasons, retained, needs });
+        self.wait(Waiting { conn, packet_id, reasons, retained, needs, flush: None });
     }
 
     fn subscribe_done(
@@ -620,7 +634,7 @@ impl Node {
         }
         let retained = wanted_retained(made.0, &made.1);
         let packet_id = proof.map(|()| packet_id);
-        self.join_shares(Waiting { conn, packet_id, reasons, retained, needs }, joins);
+        self.join_shares(Waiting { conn, packet_id, reasons, retained, needs, flush: None }, joins);
     }
 
     fn unsubscribe(&mut self, conn: ConnId, packet_id: PacketId, filters: Vec<TopicFilter>) {

@@ -139,6 +139,8 @@ pub(super) struct Waiting {
     pub(super) retained: Vec<SubscribeFilter>,
     /// Route announcements that every live node must have applied.
     pub(super) needs: Vec<Announcement>,
+    /// The query of the flush that must end before it reads retained messages.
+    pub(super) flush: Option<u64>,
 }
 
 /// A direct route of this node.

@@ -19,6 +19,7 @@ use crate::action::Action;
 use crate::consensus::group::Group;
 use crate::lease_requests::RequestNumber;
 use crate::peer::PeerMessage;
+use crate::pending_retain::PendingRetain;
 
 /// A will whose targets are found.
 #[derive(Debug)]
@@ -26,6 +27,7 @@ pub(super) struct RoutedWill {
     pub(super) group: GroupId,
     pub(super) will: WillId,
     pub(super) targets: Vec<PublishTarget>,
+    pub(super) retain: Option<PendingRetain>,
 }
 
 impl Node {
@@ -131,8 +133,8 @@ impl Node {
         let granted = self.granted_told;
         while self.wills_routed.front().is_some_and(|(needed, _)| *needed <= granted) {
             let Some((_, routed)) = self.wills_routed.pop_front() else { return };
-            let RoutedWill { group, will, targets } = routed;
-            self.push(group, &Command::PublishWill { will, targets }, Op::Will(will));
+            let RoutedWill { group, will, targets, retain } = routed;
+            self.push(group, &Command::PublishWill { will, targets }, Op::Will(will, retain));
         }
     }
 }

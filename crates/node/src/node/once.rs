@@ -18,6 +18,7 @@ use super::clients::Op;
 use crate::action::Action;
 use crate::durable::Durable;
 use crate::edge::{ClientEvent, DirectMessage, IdentifiedPublish, PublishNumber, PublishOutcome};
+use crate::pending_retain::PendingRetain;
 
 /// What the node keeps for such publishes.
 #[derive(Debug, Default)]
@@ -54,11 +55,11 @@ impl Node {
             let outcome = PublishOutcome::Rejected(ReasonCode::IMPLEMENTATION_SPECIFIC_ERROR);
             return self.answer_identified(conn, Durable::committed(number), outcome);
         }
-        let IdentifiedPublish { group, once, targets, has_direct, message } = publish;
+        let IdentifiedPublish { group, once, targets, has_direct, retain, message } = publish;
         let elsewhere = self.identified.total - self.identified.held.get(&group).unwrap_or(&0);
         let direct = has_direct.then(|| Arc::new(DirectMessage::new(message.clone())));
         let command = Command::PublishIdentified { once: Once { elsewhere, ..once }, targets, message };
-        self.push(group, &command, Op::PublishIdentified(conn, number, direct));
+        self.push(group, &command, Op::PublishIdentified(conn, number, direct, retain));
     }
 
     /// The partition has decided.
@@ -66,7 +67,7 @@ impl Node {
         &mut self,
         group: GroupId,
         (conn, number): (ConnId, PublishNumber),
-        direct: Option<Arc<DirectMessage>>,
+        (direct, retain): (Option<Arc<DirectMessage>>, Option<PendingRetain>),
         reply: Option<Reply>,
         proof: Durable<()>,
     ) {
@@ -77,6 +78,7 @@ impl Node {
         };
         self.identified.repeated += u64::from(repeated);
         self.actions.extend(direct.filter(|_| !repeated).map(Action::HandOver));
+        self.follow_outbox(group, retain.filter(|_| !repeated));
         let outcome = if repeated { PublishOutcome::Repeated } else { PublishOutcome::Applied };
         let number = proof.map(|()| number);
         match retained {

@@ -64,6 +64,16 @@ impl Node {
                 self.bound_asked((from, query), group, filters, confirms);
             }
             PeerMessage::RetainedBound { query, index } => self.retained_bound(query, index),
+            PeerMessage::RetainedFlush { query, routes, groups } => {
+                self.flush_questions.asked((from, query), routes, groups, now);
+            }
+            PeerMessage::OutboxFlush { group, to, query } => {
+                self.outbox_flush_asked(from, (group, to), query)
+            }
+            PeerMessage::Flushed { query } => {
+                self.flushes.answered(from, query);
+                self.outbox_flushes.answered(query);
+            }
             PeerMessage::RetainedPage { query, messages, next } => {
                 self.retained_page(query, messages, next, now);
             }

@@ -18,6 +18,7 @@ use quorate_state::{CONTROL, Control, GroupId, Incarnation, LogIndex, NodeId, Re
 use super::Node;
 use super::clients::Op;
 use super::lease::{LeaseTable, Request};
+use super::retained_flush::Flushes;
 use crate::action::{Action, Note, PeerAddress};
 use crate::consensus::group::Group;
 use crate::consensus::membership::{self, Situation};
@@ -423,6 +424,7 @@ impl Node {
         self.wills.forget();
         self.wills_routed.clear();
         self.retained_bounds.forget();
+        self.flushes = Flushes::default();
         self.announce();
     }
 

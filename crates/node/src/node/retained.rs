@@ -2,7 +2,8 @@
 //!
 //! Owns: the reads of this node's connections: who may ask, what comes back, and where it goes. Does not: store retained messages; decide
 //! what to ask for (see `reads`) or answer (see `answers`).
-//! Invariants: a connection that does not take its messages, and a partition that does not answer, hold up nobody else.
+//! Invariants: a connection that does not take its messages, and a partition that does not answer, hold up nobody else. A batch is read
+//! after a flush that began while live messages were deferred, so nothing that is read is older than a live message before it.
 //! Limits: `RETAINED_READERS_MAX` connections read at once. A connection is given the next page when the client has taken the one before;
 //! a session that keeps them in its partition, when the stream there has room. Spec: contract D9, MQTT 5 3.3.1.3.
 //! See: docs/decisions/0049-retained-messages-in-batches.md.
@@ -51,6 +52,10 @@ pub(super) struct RetainedReads {
     without_room: BTreeSet<ConnId>,
     /// Those whose partition defers live messages, with the time of their last progress.
     deferring: BTreeMap<ConnId, Duration>,
+    /// Those whose partition has not confirmed that yet.
+    undeferred: BTreeSet<ConnId>,
+    /// Those whose batch waits for its flush.
+    unflushed: BTreeSet<ConnId>,
     /// Some connection that was full is so no more.
     freed: bool,
     questions: Questions,
@@ -76,6 +81,8 @@ impl RetainedReads {
         self.reading.remove(&conn);
         self.without_room.remove(&conn);
         self.deferring.remove(&conn);
+        self.undeferred.remove(&conn);
+        self.unflushed.remove(&conn);
     }
 
     /// Whether more retained messages may come for a connection.
@@ -101,6 +108,8 @@ impl RetainedReads {
             && self.reading.is_empty()
             && self.in_line.is_empty()
             && self.deferring.is_empty()
+            && self.undeferred.is_empty()
+            && self.unflushed.is_empty()
     }
 
     /// Whether there are questions that can be answered now, or asked, or SUBACKs that may leave.
@@ -132,6 +141,9 @@ impl Node {
 
     /// Asks for what a connection is to read next, if it may.
     fn ask_retained(&mut self, conn: ConnId, now: Duration) {
+        if self.waits_for_flush(conn) {
+            return;
+        }
         if !self.has_room_for(conn) {
             self.retained.without_room.insert(conn);
             return;
@@ -144,17 +156,14 @@ impl Node {
             return;
         }
         let asks = if self.reads_in_batches() { Asks::Together } else { Asks::Singly };
-        let partitions = self.config.cluster.partitions;
         let incarnation = self.incarnation.0 << QUERY_BITS;
-        let RetainedReads { next, readers, freed, .. } = &mut self.retained;
+        let RetainedReads { next, readers, .. } = &mut self.retained;
         let Some(reads) = readers.get_mut(&conn) else { return };
         let number = || {
             *next += 1;
             incarnation | *next
         };
-        let was_full = reads.is_full();
-        let questions = reads.next_questions(partitions, asks, number, now);
-        *freed |= was_full && !reads.is_full();
+        let questions = reads.next_questions(asks, number, now);
         if reads.is_done() {
             readers.remove(&conn);
         } else if !questions.is_empty() {
@@ -164,6 +173,33 @@ impl Node {
             self.retained.queries.insert(question.query, (conn, question.group));
             self.put_question(question);
         }
+    }
+
+    /// Begins a connection's next batch, if that is due. Gives whether the connection must not read yet.
+    fn waits_for_flush(&mut self, conn: ConnId) -> bool {
+        let RetainedReads { readers, undeferred, unflushed, freed, .. } = &mut self.retained;
+        if undeferred.contains(&conn) || unflushed.contains(&conn) {
+            return true;
+        }
+        let Some(reads) = readers.get_mut(&conn).filter(|reads| reads.needs_batch()) else { return false };
+        *freed |= reads.is_full();
+        reads.begin_batch(self.config.cluster.partitions);
+        unflushed.insert(conn);
+        let groups = reads.partitions();
+        self.flush_for_read(conn, groups);
+        true
+    }
+
+    /// The flush of a connection's batch has ended.
+    pub(super) fn read_flushed(&mut self, conn: ConnId, now: Duration) {
+        self.retained.unflushed.remove(&conn);
+        self.ask_retained(conn, now);
+    }
+
+    /// The partition of a connection's session defers its live messages.
+    pub(super) fn live_deferred(&mut self, conn: ConnId, now: Duration) {
+        self.retained.undeferred.remove(&conn);
+        self.ask_retained(conn, now);
     }
 
     /// Whether the partition of a connection's session takes what is read for it.
@@ -313,7 +349,8 @@ impl Node {
         let Some((home, Held { session, epoch, durable: true })) = self.held(conn) else { return };
         if self.reads_in_batches() && !self.retained.deferring.contains_key(&conn) {
             self.retained.deferring.insert(conn, now);
-            self.push(home, &Command::DeferLive { session, epoch, defer: true }, Op::Quiet);
+            self.retained.undeferred.insert(conn);
+            self.push(home, &Command::DeferLive { session, epoch, defer: true }, Op::DeferLive(conn));
         }
     }
 

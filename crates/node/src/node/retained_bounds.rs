@@ -1,7 +1,7 @@
 //! Up to where retained messages count for a new subscription: asked of each partition before SUBACK.
 //!
 //! Owns: the questions that are out, and the SUBSCRIBEs that wait for their answers. Does not: read messages; see `retained`.
-//! Invariants: the position comes from a leadership proof that began after the barrier had passed and before SUBACK. What
+//! Invariants: the position comes from a leadership proof that began after the barrier and the flush, and before SUBACK. What
 //! is retained after it was published to a subscription in force, so it comes as it is published, and not again as a
 //! retained message [MQTT-3.3.1-12]. SUBSCRIBEs that pass the barrier together, and read from the same partitions, share their questions.
 //! Limits: a SUBSCRIBE waits for BOUND_WAIT_MAX at most; a partition that has not answered by then is read without bound.
@@ -137,7 +137,7 @@ impl Node {
         if are_few { filters.cloned().collect() } else { covering(filters).into_iter().collect() }
     }
 
-    fn partitions_read_by(&self, waiting: &Waiting) -> Vec<GroupId> {
+    pub(super) fn partitions_read_by(&self, waiting: &Waiting) -> Vec<GroupId> {
         let mut groups = BTreeSet::new();
         for subscription in &waiting.retained {
             groups.extend(self.partitions_of(&subscription.filter));

@@ -62,6 +62,12 @@ impl Node {
         }
     }
 
+    /// Answers a question that is for a group's leader: an asker without a replica has nothing else to find the leader by.
+    pub(super) fn refer_to_leader(&mut self, asker: NodeId, group: GroupId) {
+        let leader = self.groups.get(&group).and_then(Group::leader).filter(|leader| *leader != self.id);
+        self.send_leader_hint(asker, group, leader);
+    }
+
     /// Tells a node who leads a group, by rejecting a stream that does not exist: every level understands that.
     pub(super) fn send_leader_hint(&mut self, to: NodeId, group: GroupId, leader: Option<NodeId>) {
         let stream = StreamId::Node(to, Incarnation(0));

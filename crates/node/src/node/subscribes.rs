@@ -1,6 +1,6 @@
 //! SUBSCRIBEs on their way from their routes to SUBACK.
 //!
-//! Owns: the steps between them: the barrier, up to where retained messages count, SUBACK, the reads of retained messages.
+//! Owns: the steps between them: the barrier and the flush, up to where retained messages count, SUBACK, the reads of retained messages.
 //! Does not: make routes or subscriptions; see `clients`.
 //! Invariants: SUBACK leaves when the barrier has passed and the partitions have said where the log ends, whatever earlier SUBSCRIBEs have to
 //! read; its retained messages come after it. Those that wait are looked at once in a pass, and together.
@@ -41,6 +41,7 @@ impl Subscribes {
 impl Node {
     /// A SUBSCRIBE waits for the cluster.
     pub(super) fn wait(&mut self, mut waiting: Waiting) {
+        waiting.flush = (!waiting.retained.is_empty()).then(|| self.flush_for_subscribe(&waiting));
         let needs = std::mem::take(&mut waiting.needs);
         self.connections.subscribes.barrier.wait(needs, waiting);
     }
@@ -60,6 +61,7 @@ impl Node {
 
     /// Takes every SUBSCRIBE as far as it can go now.
     pub(super) fn move_subscribes(&mut self, now: Duration) {
+        let mut flushed = self.move_flushes(now);
         if self.connections.subscribes.has_work()
             && let Some(control) = self.groups.get(&CONTROL).map(|group| group.machine())
         {
@@ -69,9 +71,10 @@ impl Node {
             let passed = subscribes.barrier.step(control.applied(), applied, self.barrier);
             let (reading, rest): (Vec<Waiting>, Vec<Waiting>) =
                 passed.into_iter().partition(|waiting| !waiting.retained.is_empty());
-            self.ask_bounds(reading, now);
+            flushed.extend(reading.into_iter().filter_map(|waiting| self.flushes.hold(waiting)));
             self.acknowledge_subscribes(rest.into_iter().map(|waiting| (waiting, Bounds::default())));
         }
+        self.ask_bounds(flushed, now);
         if self.retained_bounds.has_ready() {
             let ready = self.retained_bounds.take_ready();
             self.acknowledge_subscribes(ready.into_iter());

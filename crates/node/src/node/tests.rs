@@ -39,6 +39,7 @@ mod refused;
 mod replay;
 mod rest;
 mod retained;
+mod retained_flush;
 mod route_sweep;
 mod shares;
 mod takeover;
@@ -305,7 +306,11 @@ impl World {
                     let of_topic = partition_of_topic(message.message.topic.as_str(), 4);
                     let targets =
                         vec![PublishTarget { group: of_topic, store_retained: true, fan_out: true }];
-                    later.push(Event::WillRouted { group, will, targets });
+                    let retain = member.routing.begin_retain(&message.message);
+                    later.push(Event::WillRouted { group, will, targets, retain });
+                }
+                Action::CutRetains { from, query } => {
+                    later.push(Event::RetainsCut { from, query, cut: member.routing.cut_retains() });
                 }
                 Action::HandOver(message) => self.handed_over.push(message.message.payload.clone()),
                 Action::FollowHandOvers(number) => match &mut self.followed {
@@ -476,7 +481,11 @@ impl World {
         self.request(
             node,
             conn,
-            ClientRequest::Publish { number, targets: vec![(group, publish_command(number, topic, retain))] },
+            ClientRequest::Publish {
+                number,
+                targets: vec![(group, publish_command(number, topic, retain))],
+                retain: None,
+            },
         );
     }
 

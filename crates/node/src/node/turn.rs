@@ -89,6 +89,7 @@ impl Node {
             || self.lease_awaited(self.now)
             || self.wall_clock_is_new()
             || self.connections.subscribes.has_work()
+            || self.flushes.has_work()
             || self.retained_bounds.has_ready()
             || self.retained.has_work()
             || self.pace.has_work()
@@ -123,6 +124,8 @@ impl Node {
             self.control_applied();
         }
         self.answer_retained();
+        self.move_outbox_flushes(now);
+        self.answer_flushes(now);
         self.move_subscribes(now);
         self.answer_definitions();
         self.answer_flows();

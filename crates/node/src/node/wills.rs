@@ -16,7 +16,7 @@ use quorate_codec::ReasonCode;
 use quorate_state::command::Command;
 use quorate_state::control::WILLS_LEVEL;
 use quorate_state::effect::DropReason;
-use quorate_state::{ConnId, Epoch, GroupId, Message, PublishTarget, Reply, WillAuthor, WillId};
+use quorate_state::{ConnId, Epoch, GroupId, Message, Reply, WillAuthor, WillId};
 
 use super::Node;
 use super::clients::Op;
@@ -28,6 +28,7 @@ use crate::limits::{
     HAND_OVER_WAIT_MAX, HAND_OVERS_ASKED_EVERY, WILL_BYTES_IN_PROGRESS_MAX, WILLS_ASKED_EVERY,
     WILLS_IN_PROGRESS_MAX, WILLS_WAIT_MAX,
 };
+use crate::pending_retain::PendingRetain;
 
 /// What this node does about wills.
 #[derive(Debug, Default)]
@@ -140,9 +141,9 @@ impl Node {
     }
 
     /// The targets of a will are found.
-    pub(super) fn will_routed(&mut self, group: GroupId, will: WillId, targets: Vec<PublishTarget>) {
-        if self.wills.under_way.get(&group).is_some_and(|wills| wills.contains_key(&will)) {
-            self.send_will(RoutedWill { group, will, targets });
+    pub(super) fn will_routed(&mut self, routed: RoutedWill) {
+        if self.wills.under_way.get(&routed.group).is_some_and(|wills| wills.contains_key(&routed.will)) {
+            self.send_will(routed);
         }
     }
 
@@ -151,12 +152,19 @@ impl Node {
         if let Some(under_way) = self.wills.under_way.get_mut(&group).and_then(|wills| wills.get_mut(&will)) {
             under_way.is_denied = true;
         }
-        self.will_routed(group, will, Vec::new());
+        self.will_routed(RoutedWill { group, will, targets: Vec::new(), retain: None });
     }
 
     /// The partition has let the will go, or says that another node was faster, or that it must wait.
-    pub(super) fn will_done(&mut self, group: GroupId, will: WillId, reply: Option<Reply>, now: Duration) {
+    pub(super) fn will_done(
+        &mut self,
+        group: GroupId,
+        (will, retain): (WillId, Option<PendingRetain>),
+        reply: Option<Reply>,
+        now: Duration,
+    ) {
         let under_way = self.wills.under_way.get_mut(&group).and_then(|wills| wills.remove(&will));
+        self.follow_outbox(group, retain.filter(|_| reply.is_none()));
         if reply.is_none()
             && let Some(UnderWay { message, is_confirmed, is_denied }) = under_way
         {

@@ -486,6 +486,10 @@ impl ConnectionTask {
     }
 
     fn handle_mailbox(&mut self) {
+        // Taken first and handled last, so that no delivery overtakes an event.
+        if self.waiting.is_empty() {
+            self.waiting = VecDeque::from(self.mailbox.take_direct()).into();
+        }
         let events = self.mailbox.take_events();
         if !events.is_empty() {
             // A buffer that grows with each message is copied again and again.
@@ -531,9 +535,6 @@ impl ConnectionTask {
             if self.accepted && !accepted_before {
                 self.shared.diagnostics.client_log.connected(self.who(), self.shared.clock.now());
             }
-        }
-        if self.waiting.is_empty() {
-            self.waiting = VecDeque::from(self.mailbox.take_direct()).into();
         }
         if self.waiting.is_empty() {
             return;

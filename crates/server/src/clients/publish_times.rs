@@ -27,7 +27,7 @@ impl PublishTimes {
     pub fn begin(&mut self, requests: &[ClientRequest], now: Duration) {
         for request in requests {
             let (number, outstanding) = match request {
-                ClientRequest::Publish { number, targets } => (*number, targets.len()),
+                ClientRequest::Publish { number, targets, .. } => (*number, targets.len()),
                 ClientRequest::PublishOnce { number, .. }
                 | ClientRequest::PublishIdentified { number, .. } => (*number, 1),
                 ClientRequest::Connect(_)
@@ -77,7 +77,7 @@ mod tests {
 
     fn publish(number: PublishNumber, groups: u32) -> ClientRequest {
         let targets = (0..groups).map(|group| (GroupId(group + 1), Bytes::new())).collect();
-        ClientRequest::Publish { number, targets }
+        ClientRequest::Publish { number, targets, retain: None }
     }
 
     fn at(ms: u64) -> Duration {

@@ -2,7 +2,7 @@
 //!
 //! Owns: the [`Node`]. Does not: wait for sockets or files; other threads and tasks do, over bounded queues.
 //! Invariants: actions are carried out in their order, except that events for client connections leave last in a
-//! turn, together, and that what the checkpoint writer cannot take yet leaves later; a route is in force here before anything says so to a peer, a client or an operator.
+//! turn (or before a cut), together, and that what the checkpoint writer cannot take yet leaves later; a route is in force here before anything says so to a peer, a client or an operator.
 //! Limits: the inbox bounds what comes; `log_queue` bounds what goes: the worker waits for a while, then the node takes less in.
 //! See: docs/decisions/0006-threads-and-runtime.md.
 
@@ -306,7 +306,8 @@ impl Worker {
                 let definitions = &self.context.access.definitions;
                 let event =
                     if permits_will(&definitions.read().policy, &author, &message.message, wall_time()) {
-                        Event::WillRouted { group, will, targets: self.context.router.targets(&message) }
+                        let (targets, retain) = self.context.router.routing.read().targets(&message.message);
+                        Event::WillRouted { group, will, targets, retain }
                     } else {
                         Event::WillDenied { group, will }
                     };
@@ -318,6 +319,13 @@ impl Worker {
                     self.node.step(Event::HandOversArrived(number), self.context.clock.now());
                     self.unturned = true;
                 }
+            }
+            Action::CutRetains { from, query } => {
+                // A connection that is to defer live messages must know that before one that is not in the cut reaches it.
+                self.context.router.mailboxes.deliver_events(&mut self.events);
+                let cut = self.context.router.routing.read().cut_retains();
+                self.node.step(Event::RetainsCut { from, query, cut }, self.context.clock.now());
+                self.unturned = true;
             }
             Action::HandOver(message) => {
                 self.context.router.hand_over(&message);

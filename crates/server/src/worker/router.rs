@@ -15,7 +15,7 @@ use quorate_node::peer::PeerMessage;
 use quorate_node::routing::{HAND_OVERS, Routing};
 use quorate_node::system_topics::SystemTopics;
 use quorate_state::control::MARKS_LEVEL;
-use quorate_state::{ConnId, NodeId, PublishTarget};
+use quorate_state::{ConnId, NodeId};
 
 use crate::inbox::Inbox;
 use crate::inbox::question::Question;
@@ -148,12 +148,6 @@ impl Router {
             self.metrics.dropped_mailbox.add(pushed.dropped);
         }
         pushed.pause
-    }
-
-    /// The partitions that a message goes to by the routes of now.
-    pub fn targets(&self, message: &DirectMessage) -> Vec<PublishTarget> {
-        let found = self.routing.read().matches(message.message.topic.as_str());
-        found.targets(&message.message, self.partitions)
     }
 
     /// Hands a message to the connections that take it directly, here and on other nodes.

@@ -10,16 +10,17 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Broken;
-use crate::oracle::{Conn, Event, Filter, History, MessageId, Topic};
+use crate::oracle::{Conn, Entry, Event, Filter, History, MessageId, Topic};
 
+/// A retained message that was sent.
 #[derive(Debug)]
-struct Write {
-    topic: Topic,
-    began: Duration,
-    acked: Option<Duration>,
+pub struct Write {
+    pub topic: Topic,
+    pub began: Duration,
+    pub acked: Option<Duration>,
     /// When it was known to have happened.
     known: Option<Duration>,
-    empty: bool,
+    pub empty: bool,
 }
 
 pub fn check(history: &History) -> Result<(), Broken> {
@@ -29,17 +30,8 @@ pub fn check(history: &History) -> Result<(), Broken> {
     // What a session that goes on has in its queue was published after an earlier SUBSCRIBE.
     let mut resumed: BTreeSet<Conn> = BTreeSet::new();
     for entry in &history.entries {
+        note_write(&mut writes, entry);
         match &entry.event {
-            Event::PublishSent { id, topic, retain: true, empty, .. } => {
-                let write = Write { topic: *topic, began: entry.at, acked: None, known: None, empty: *empty };
-                writes.insert(*id, write);
-            }
-            Event::PublishAcked { id, ok: true, .. } => {
-                if let Some(write) = writes.get_mut(id) {
-                    write.acked = Some(entry.at);
-                    write.known.get_or_insert(entry.at);
-                }
-            }
             Event::Connected { conn, present: true, .. } => {
                 resumed.insert(*conn);
             }
@@ -85,6 +77,28 @@ pub fn check(history: &History) -> Result<(), Broken> {
         }
     }
     Ok(())
+}
+
+/// All writes of a run.
+pub fn writes(history: &History) -> BTreeMap<MessageId, Write> {
+    let mut writes = BTreeMap::new();
+    history.entries.iter().for_each(|entry| note_write(&mut writes, entry));
+    writes
+}
+
+fn note_write(writes: &mut BTreeMap<MessageId, Write>, entry: &Entry) {
+    match entry.event {
+        Event::PublishSent { id, topic, retain: true, empty, .. } => {
+            writes.insert(id, Write { topic, began: entry.at, acked: None, known: None, empty });
+        }
+        Event::PublishAcked { id, ok: true, .. } => {
+            if let Some(write) = writes.get_mut(&id) {
+                write.acked = Some(entry.at);
+                write.known.get_or_insert(entry.at);
+            }
+        }
+        _ => {}
+    }
 }
 
 fn began(history: &History, subscribed: Option<&Vec<(Filter, Duration)>>, topic: Topic) -> Option<Duration> {

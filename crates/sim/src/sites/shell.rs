@@ -222,7 +222,7 @@ impl Sites {
     }
 
     fn act(&mut self, place: usize, run: u64, action: Action) {
-        let (first, partitions) = (self.places_of(self.site_of(place)).start, self.shape.partitions);
+        let first = self.places_of(self.site_of(place)).start;
         let Some(process) = self.process(place, run) else { return };
         match action {
             Action::Send(to, message) => {
@@ -269,9 +269,12 @@ impl Sites {
             }
             Action::Note(note) => self.note(format!("{}: {note:?}", self.name(place))),
             Action::RouteWill { group, will, message, .. } => {
-                let found = process.edge.routing.matches(message.message.topic.as_str());
-                let targets = found.targets(&message.message, partitions);
-                self.report(place, Event::WillRouted { group, will, targets });
+                let (targets, retain) = process.edge.routing.targets(&message.message);
+                self.report(place, Event::WillRouted { group, will, targets, retain });
+            }
+            Action::CutRetains { from, query } => {
+                let cut = process.edge.routing.cut_retains();
+                self.report(place, Event::RetainsCut { from, query, cut });
             }
             // All subscriptions are durable.
             Action::HandOver(_) => {}

@@ -230,9 +230,14 @@ impl World {
                 events.push((conn, event));
             }
             Action::RouteWill { group, will, message, .. } => {
-                let found = process.routing.matches(message.message.topic.as_str());
-                let targets = found.targets(&message.message, self.features.partitions);
-                process.from_peers.push(NodeEvent::WillRouted { group, will, targets });
+                let (targets, retain) = process.routing.targets(&message.message);
+                process.from_peers.push(NodeEvent::WillRouted { group, will, targets, retain });
+                self.schedule_taken(place, process);
+            }
+            Action::CutRetains { from, query } => {
+                let is_skipped = self.mutant == Some(Mutant::RetainedUnflushed);
+                let cut = if is_skipped { Default::default() } else { process.routing.cut_retains() };
+                process.from_peers.push(NodeEvent::RetainsCut { from, query, cut });
                 self.schedule_taken(place, process);
             }
             Action::HandOver(message) => self.hand_over(place, process, &message),

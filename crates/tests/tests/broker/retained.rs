@@ -64,6 +64,38 @@ fn retained_messages_of_hundreds_of_filters_come_after_their_suback() {
 }
 
 #[test]
+fn subscriber_gets_a_retained_message_that_is_not_stored_yet() {
+    for nodes in [1, 3] {
+        let cluster = Cluster::start(&format!("retained-race-{nodes}"), nodes).unwrap();
+        for wanted in [Connect::transient("transient"), Connect::durable("durable")] {
+            let topics: Vec<String> =
+                (0..40).map(|number| format!("{}/{number}", wanted.client_id)).collect();
+            // With the routes in place, a SUBSCRIBE needs no commit and is faster than the publish.
+            let mut other = connect(&cluster, 0, &Connect::transient("other"));
+            other.send(&subscribe_bytes(1, &topics.iter().map(String::as_str).collect::<Vec<_>>())).unwrap();
+            receive(&mut other, 1, 0);
+            let mut raw = connect(&cluster, 0, &wanted);
+            for (number, topic) in (1..).zip(&topics) {
+                let packet_id = (number % 2 == 0).then_some(100 + number);
+                raw.send(
+                    &[publish_bytes(topic, b"on", true, packet_id), subscribe_bytes(number, &[topic])]
+                        .concat(),
+                )
+                .unwrap();
+                loop {
+                    let packet = raw.read().unwrap_or_else(|error| panic!("{topic} never came: {error}"));
+                    let Packet::Publish(publish) = packet.expect("the connection stays") else { continue };
+                    publish.packet_id.into_iter().for_each(|packet_id| raw.puback(packet_id).unwrap());
+                    if publish.topic == *topic {
+                        break;
+                    }
+                }
+            }
+        }
+    }
+}
+
+#[test]
 fn thousands_of_single_subscribes_are_all_acknowledged_and_then_in_force() {
     for nodes in [1, 3] {
         let cluster = Cluster::start(&format!("subscribe-singles-{nodes}"), nodes).unwrap();

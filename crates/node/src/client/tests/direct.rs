@@ -300,10 +300,14 @@ fn more_retained_messages_are_asked_for_when_there_is_room() {
 fn expecting() -> Harness {
     let mut client = Harness::transient();
     client.send(subscribe(1, &[("#", ONE)]));
-    let (packet_id, reasons) = (Durable::committed(id(1)), vec![ReasonCode::GRANTED_QOS_1]);
-    client.event(ClientEvent::Subscribed { packet_id, reasons, retained: true });
+    client.event(read_begins(1));
     client.received();
     client
+}
+
+fn read_begins(packet_id: u16) -> ClientEvent {
+    let (packet_id, reasons) = (Durable::committed(id(packet_id)), vec![ReasonCode::GRANTED_QOS_1]);
+    ClientEvent::Subscribed { packet_id, reasons, retained: true }
 }
 
 fn retained(topic: &str, payload: &str) -> ClientEvent {
@@ -339,14 +343,35 @@ fn first_subscription_gets_nothing_live_before_its_retained_messages() {
 }
 
 #[test]
-fn retained_message_does_not_overtake_a_value_of_its_topic() {
-    let mut client = expecting();
-    let message = Message { retain: true, ..message("t", ZERO, "may be older") };
-    client.direct(DirectDelivery { message: Arc::new(DirectMessage::new(message)), ..delivery(ZERO, "") });
-    client.event(retained("t", "may be newer"));
-    client.event(retained("a", "1"));
+fn stored_value_follows_the_live_ones_only_if_all_came_before_its_read() {
+    let value = |topic, payload| {
+        let message = Message { retain: true, ..message(topic, ZERO, payload) };
+        DirectDelivery { message: Arc::new(DirectMessage::new(message)), ..delivery(ZERO, "") }
+    };
+    let mut client = Harness::transient();
+    client.send(subscribe(1, &[("#", ONE)]));
+    client.direct(value("a", "a early"));
+    client.direct(value("b", "b early"));
+    client.event(read_begins(1));
+    client.received();
+    client.direct(value("b", "b late"));
+    client.event(retained("a", "a stored"));
+    client.event(retained("b", "b stored"));
     client.event(ClientEvent::RetainedEnded);
-    assert_eq!(payloads(&client.publishes()), ["1", "may be older", "may be newer"]);
+    assert_eq!(payloads(&client.publishes()), ["b stored", "a early", "b early", "b late", "a stored"]);
+}
+
+#[test]
+fn later_subscription_defers_live_messages_from_its_suback_on() {
+    let mut client = expecting();
+    client.event(ClientEvent::RetainedEnded);
+    client.send(subscribe(2, &[("t", ONE)]));
+    client.event(read_begins(2));
+    client.received();
+    client.direct(delivery(ZERO, "live"));
+    client.event(retained("t", "stored"));
+    client.event(ClientEvent::RetainedEnded);
+    assert_eq!(payloads(&client.publishes()), ["stored", "live"]);
 }
 
 #[test]

@@ -20,7 +20,7 @@ fn outcome(harness: &mut Harness, number: PublishNumber, outcome: PublishOutcome
 /// Number, group and decoded command of the only publish asked for, and whether it has direct receivers.
 fn asked_once(harness: &mut Harness) -> (PublishNumber, GroupId, Command, bool) {
     match <[ClientRequest; 1]>::try_from(harness.requests()) {
-        Ok([ClientRequest::PublishOnce { number, group, mut command, direct }]) => {
+        Ok([ClientRequest::PublishOnce { number, group, mut command, direct, .. }]) => {
             (number, group, Command::decode(&mut command).unwrap(), direct.is_some())
         }
         other => panic!("{other:?}"),

@@ -18,7 +18,7 @@ pub(super) fn transient_route(harness: &mut Harness, text: &str) {
 /// Number, groups and decoded commands of the publishes asked for since the last call.
 pub(super) fn asked(harness: &mut Harness) -> Vec<(PublishNumber, Vec<(GroupId, Command)>)> {
     let requests = harness.requests().into_iter().map(|request| match request {
-        ClientRequest::Publish { number, targets } => {
+        ClientRequest::Publish { number, targets, .. } => {
             let decoded =
                 targets.into_iter().map(|(group, mut bytes)| (group, Command::decode(&mut bytes).unwrap()));
             (number, decoded.collect())

@@ -80,7 +80,7 @@ fn qos_1_message_goes_to_the_partition_of_the_group_and_to_no_member_from_memory
     harness.routing.route_changed(&filter("$share/g/t"), RouteTarget::Partition(GroupId(3)), true);
     harness.send(publish_1("t", 5));
     let requests = harness.requests();
-    let [ClientRequest::Publish { number: 1, targets }] = &requests[..] else { panic!("{requests:?}") };
+    let [ClientRequest::Publish { number: 1, targets, .. }] = &requests[..] else { panic!("{requests:?}") };
     assert_eq!(targets.iter().map(|target| target.0).collect::<Vec<_>>(), [GroupId(3)]);
     harness.applied(1);
     assert_eq!(harness.pubacks(), [(5, ReasonCode::SUCCESS)]);

@@ -82,8 +82,7 @@ impl Questions {
 }
 
 impl Node {
-    /// As leader: a question arrives. Who does not lead says so: a node without a replica of the group has nothing else to find
-    /// its leader by, and asks again there.
+    /// As leader: a question arrives.
     pub(in crate::node) fn retained_asked(
         &mut self,
         from: NodeId,
@@ -92,9 +91,7 @@ impl Node {
         wanted: Wanted,
     ) {
         if !self.groups.get(&group).is_some_and(Group::is_leading) {
-            let leader = self.groups.get(&group).and_then(Group::leader).filter(|leader| *leader != self.id);
-            self.send_leader_hint(from, group, leader);
-            return;
+            return self.refer_to_leader(from, group);
         }
         self.retained.questions.waiting.entry(group).or_default().insert((from, query), wanted);
     }

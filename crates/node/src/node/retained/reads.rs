@@ -148,19 +148,15 @@ impl Reads {
         self.places.values().filter_map(|place| place.asked).map(|asked| asked.query)
     }
 
-    /// What to ask now, of `partitions` in all; nothing while answers or the client are awaited.
+    /// What to ask now; nothing while answers or the client are awaited.
     pub(super) fn next_questions(
         &mut self,
-        partitions: u32,
         asks: Asks,
         mut number: impl FnMut() -> u64,
         now: Duration,
     ) -> Vec<Question> {
         if self.given != Given::Taken || self.awaits_answers() {
             return Vec::new();
-        }
-        if self.places.is_empty() {
-            self.begin_batch(partitions);
         }
         let open = self.places.iter().filter(|(_, place)| place.asked.is_none());
         let mut open: Vec<GroupId> = open.map(|(group, _)| *group).collect();
@@ -256,8 +252,18 @@ impl Reads {
         }
     }
 
-    /// All that waits is read together from now on.
-    fn begin_batch(&mut self, partitions: u32) {
+    /// The partitions that are not through with the present batch.
+    pub(super) fn partitions(&self) -> Vec<GroupId> {
+        self.places.keys().copied().collect()
+    }
+
+    /// Whether the client has all of the last batch, and more waits.
+    pub(super) fn needs_batch(&self) -> bool {
+        self.given == Given::Taken && self.places.is_empty() && !self.queued.is_empty()
+    }
+
+    /// All that waits is read together from now on, of `partitions` in all.
+    pub(super) fn begin_batch(&mut self, partitions: u32) {
         self.queued_bytes = 0;
         let place = |wanted: &Wanted| {
             let filter = wanted.subscription.filter.as_str();

@@ -32,7 +32,7 @@ fn with_fleet() -> World {
 fn burst(world: &mut World, conn: u64, count: u64, groups: &[GroupId]) {
     for number in 1..=count {
         let targets = groups.iter().map(|group| (*group, publish_command(number, "all", false))).collect();
-        let event = Event::Client(ConnId(conn), ClientRequest::Publish { number, targets });
+        let event = Event::Client(ConnId(conn), ClientRequest::Publish { number, targets, retain: None });
         world.members.get_mut(&NodeId(1)).unwrap().node.step(event, world.now);
     }
     world.turn(NodeId(1));
@@ -300,7 +300,10 @@ fn status_counts_both_commands_of_a_retained_broadcast_in_the_line() {
         let commands = [&plain, second, &plain, &plain].map(Bytes::clone);
         let targets = PARTITIONS.into_iter().zip(commands).collect();
         let node = &mut world.members.get_mut(&NodeId(1)).unwrap().node;
-        node.step(Event::Client(ConnId(1), ClientRequest::Publish { number: 1, targets }), world.now);
+        node.step(
+            Event::Client(ConnId(1), ClientRequest::Publish { number: 1, targets, retain: None }),
+            world.now,
+        );
         node.status(false, world.now).stream_bytes
     });
     assert_eq!(twice - once, retained.len());

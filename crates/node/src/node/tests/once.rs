@@ -20,8 +20,14 @@ impl World {
         };
         let once = Once { hash: OnceHash([identifier; 12]), lifetime_s: 5, elsewhere: 0, holds: None };
         let targets = vec![PublishTarget { group: GroupId(2), store_retained: true, fan_out: false }];
-        let publish =
-            Box::new(IdentifiedPublish { group: GroupId(1), once, targets, has_direct: true, message });
+        let publish = Box::new(IdentifiedPublish {
+            group: GroupId(1),
+            once,
+            targets,
+            has_direct: true,
+            retain: None,
+            message,
+        });
         self.request(node, 1, ClientRequest::PublishIdentified { number, publish });
         let outcome = |world: &World| {
             world.events(node, 1).iter().find_map(|event| match event {

@@ -90,7 +90,11 @@ fn acknowledgement_of_a_large_message_waits_for_nothing() {
     };
     let mut command = BytesMut::new();
     Command::Publish { message, store_retained: false, fan_out: true }.encode(&mut command);
-    world.request(1, 2, ClientRequest::Publish { number: 1, targets: vec![(home("sub"), command.freeze())] });
+    world.request(
+        1,
+        2,
+        ClientRequest::Publish { number: 1, targets: vec![(home("sub"), command.freeze())], retain: None },
+    );
     world.drain();
     acknowledge(&mut world);
     assert_eq!(inflight(&world), [0; 3]);

@@ -41,7 +41,8 @@ fn retain(world: &mut World, node: u64, conn: u64, topics: &[String], bytes: usi
         let mut command = BytesMut::new();
         Command::Publish { message, store_retained: true, fan_out: true }.encode(&mut command);
         let group = partition_of_topic(topic, cluster_config().partitions);
-        let request = ClientRequest::Publish { number, targets: vec![(group, command.freeze())] };
+        let request =
+            ClientRequest::Publish { number, targets: vec![(group, command.freeze())], retain: None };
         member.node.step(Event::Client(ConnId(conn), request), now);
     }
     world.turn(NodeId(node));

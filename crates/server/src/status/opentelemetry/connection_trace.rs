@@ -94,7 +94,7 @@ impl ConnectionTrace {
                 ClientRequest::Connect(connect) => {
                     self.client_id = Some(connect.client_id.as_str().to_owned());
                 }
-                ClientRequest::Publish { number, targets } => {
+                ClientRequest::Publish { number, targets, .. } => {
                     let groups: Vec<GroupId> = targets.iter().map(|(group, _)| *group).collect();
                     if let Some((_, command)) = targets.first() {
                         self.begin_publish(*number, command, &groups, now);

@@ -62,13 +62,14 @@ fn read(topics: &BTreeSet<String>, filters: &[&str], asks: Asks) -> (Vec<(String
     for filter in filters {
         reads.add(vec![wanted(filter)], &Bounds::default());
     }
+    reads.begin_batch(PARTITIONS);
     let (mut found, mut asked, mut next) = (Vec::new(), 0, 0);
     while !reads.is_done() {
         let number = || {
             next += 1;
             next
         };
-        let questions = reads.next_questions(PARTITIONS, asks, number, Duration::ZERO);
+        let questions = reads.next_questions(asks, number, Duration::ZERO);
         assert!(!questions.is_empty() || reads.is_done(), "nobody would go on");
         asked += questions.len();
         let mut page: Vec<usize> = Vec::new();
@@ -88,10 +89,7 @@ fn read(topics: &BTreeSet<String>, filters: &[&str], asks: Asks) -> (Vec<(String
         assert!(page.len() <= RETAINED_PAGE_MESSAGES_MAX);
         assert!(page.len() == 1 || page.iter().sum::<usize>() <= RETAINED_PAGE_BYTES_MAX, "{page:?}");
         if reads.asks_client() {
-            assert!(
-                reads.next_questions(PARTITIONS, asks, || 0, Duration::ZERO).is_empty(),
-                "the client is awaited"
-            );
+            assert!(reads.next_questions(asks, || 0, Duration::ZERO).is_empty(), "the client is awaited");
             reads.taken();
         }
     }
@@ -136,21 +134,22 @@ fn filters_of_a_batch_go_together_each_to_its_partitions() {
 fn late_answer_holds_up_neither_the_others_nor_counts_twice() {
     let mut reads = Reads::default();
     reads.add(vec![wanted("#")], &Bounds::default());
+    reads.begin_batch(PARTITIONS);
     let mut next = 0;
     let mut number = || {
         next += 1;
         next
     };
-    let questions = reads.next_questions(PARTITIONS, Asks::Together, &mut number, Duration::ZERO);
+    let questions = reads.next_questions(Asks::Together, &mut number, Duration::ZERO);
     let done = RetainedFound { done: 1, ..RetainedFound::default() };
     let more = RetainedFound { after: Some(TopicName::new(text("x")).unwrap()), ..RetainedFound::default() };
     reads.answered(GroupId(2), done.clone());
     reads.answered(GroupId(3), more);
     assert!(reads.late_questions(ASK_AGAIN_AFTER / 2).is_empty());
-    assert!(reads.next_questions(PARTITIONS, Asks::Together, &mut number, Duration::ZERO).is_empty());
+    assert!(reads.next_questions(Asks::Together, &mut number, Duration::ZERO).is_empty());
     let again = reads.late_questions(ASK_AGAIN_AFTER);
     assert_eq!(again, questions[..1], "the same question");
-    let on = reads.next_questions(PARTITIONS, Asks::Together, &mut number, ASK_AGAIN_AFTER);
+    let on = reads.next_questions(Asks::Together, &mut number, ASK_AGAIN_AFTER);
     assert_eq!(on.iter().map(|question| question.group).collect::<Vec<_>>(), [GroupId(3)]);
     reads.answered(GroupId(3), done.clone());
     assert!(!reads.is_done());

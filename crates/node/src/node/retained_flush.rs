@@ -1,0 +1,140 @@
+//! Flushes: waits until the retained messages that the live nodes have routed so far are stored.
+//!
+//! Owns: the flushes that this node has asked for, and who waits for them. Does not: answer; see `answers`.
+//! Invariants: the flush of a SUBSCRIBE begins when its subscriptions are in force at their home, and runs beside the barrier. It covers
+//! every message that was routed without them, so their reads find it.
+//! Limits: `FLUSHES_MAX`, `FLUSH_WAIT_MAX`. Spec: contract D9. See: docs/decisions/0082-retained-messages-are-flushed.md.
+
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_state::control::{NodeStatus, RETAINED_FLUSH_LEVEL};
+use quorate_state::{ConnId, GroupId, NodeId, StreamId, StreamSeq};
+
+use super::Node;
+use super::connection::Waiting;
+use crate::limits::{FLUSH_ASK_AGAIN, FLUSH_WAIT_MAX, FLUSHES_MAX};
+use crate::peer::PeerMessage;
+pub(super) use answers::FlushQuestions;
+pub(super) use outboxes::OutboxFlushes;
+
+mod answers;
+mod outboxes;
+
+/// One question to all nodes, for the SUBSCRIBEs and reads that have gathered.
+#[derive(Debug, Default)]
+struct Flush {
+    since: Duration,
+    /// `None` while it gathers.
+    asked_at: Option<Duration>,
+    /// The last announcement of their routes in each stream.
+    routes: BTreeMap<StreamId, StreamSeq>,
+    /// The partitions that they read from.
+    groups: BTreeSet<GroupId>,
+    missing: BTreeSet<NodeId>,
+    /// The SUBSCRIBEs that have passed the barrier.
+    waiting: Vec<Waiting>,
+    readers: Vec<ConnId>,
+}
+
+/// The flushes that have not ended, by query. Only the last may still gather.
+#[derive(Debug, Default)]
+pub(super) struct Flushes(BTreeMap<u64, Flush>);
+
+impl Flushes {
+    /// Keeps a SUBSCRIBE until its flush ends. Gives it back if it has.
+    pub(super) fn hold(&mut self, waiting: Waiting) -> Option<Waiting> {
+        let Some(flush) = waiting.flush.and_then(|query| self.0.get_mut(&query)) else {
+            return Some(waiting);
+        };
+        flush.waiting.push(waiting);
+        None
+    }
+
+    pub(super) fn answered(&mut self, from: NodeId, query: u64) {
+        if let Some(flush) = self.0.get_mut(&query) {
+            flush.missing.remove(&from);
+        }
+    }
+
+    /// Whether a flush can be asked for now.
+    pub(super) fn has_work(&self) -> bool {
+        self.gathering().is_some() && self.0.len() <= FLUSHES_MAX
+    }
+
+    fn gathering(&self) -> Option<u64> {
+        self.0.last_key_value().filter(|(_, flush)| flush.asked_at.is_none()).map(|(query, _)| *query)
+    }
+}
+
+impl Node {
+    /// Has a connection read from these partitions after the next flush.
+    pub(super) fn flush_for_read(&mut self, conn: ConnId, groups: Vec<GroupId>) {
+        self.next_flush(groups).1.readers.push(conn);
+    }
+
+    /// Adds a SUBSCRIBE to the next flush, and gives the query of that.
+    pub(super) fn flush_for_subscribe(&mut self, waiting: &Waiting) -> u64 {
+        let (query, flush) = self.next_flush(self.partitions_read_by(waiting));
+        for (stream, seq) in &waiting.needs {
+            let last = flush.routes.entry(*stream).or_default();
+            *last = (*seq).max(*last);
+        }
+        query
+    }
+
+    fn next_flush(&mut self, groups: Vec<GroupId>) -> (u64, &mut Flush) {
+        let (query, since) = (self.flushes.gathering().unwrap_or_else(|| self.next_query()), self.now);
+        let flush = self.flushes.0.entry(query).or_insert_with(|| Flush { since, ..Flush::default() });
+        flush.groups.extend(groups);
+        (query, flush)
+    }
+
+    /// Lets the reads begin whose flush has ended, and gives such SUBSCRIBEs. Asks what is due.
+    pub(super) fn move_flushes(&mut self, now: Duration) -> Vec<Waiting> {
+        if self.flushes.0.is_empty() {
+            return Vec::new();
+        }
+        let nodes = self.nodes_to_flush();
+        let (mut flushed, mut readers) = (Vec::new(), Vec::new());
+        self.flushes.0.retain(|_, flush| {
+            flush.missing.retain(|node| nodes.contains(node));
+            let is_answered = flush.asked_at.is_some() && flush.missing.is_empty();
+            let is_over = is_answered || now >= flush.since + FLUSH_WAIT_MAX;
+            if is_over {
+                flushed.append(&mut flush.waiting);
+                readers.append(&mut flush.readers);
+            }
+            !is_over
+        });
+        readers.into_iter().for_each(|conn| self.read_flushed(conn, now));
+        let mut questions = Vec::new();
+        for (query, flush) in self.flushes.0.iter_mut().take(FLUSHES_MAX) {
+            match flush.asked_at {
+                None => flush.missing.extend(&nodes),
+                Some(at) if now < at + FLUSH_ASK_AGAIN => continue,
+                Some(_) => {}
+            }
+            flush.asked_at = Some(now);
+            questions.extend(flush.missing.iter().map(|node| {
+                let routes = flush.routes.iter().map(|(stream, seq)| (*stream, *seq)).collect();
+                let groups = flush.groups.iter().copied().collect();
+                (*node, PeerMessage::RetainedFlush { query: *query, routes, groups })
+            }));
+        }
+        questions.into_iter().for_each(|(node, question)| self.send(node, question));
+        flushed
+    }
+
+    /// This node, and the live ones if they know flushes.
+    fn nodes_to_flush(&self) -> Vec<NodeId> {
+        let all =
+            self.control().filter(|_| self.peers_flush()).into_iter().flat_map(|control| control.nodes());
+        let live = all.filter(|(_, status)| *status == NodeStatus::Live);
+        live.map(|(record, _)| record.id).chain([self.id]).collect()
+    }
+
+    fn peers_flush(&self) -> bool {
+        self.control().is_some_and(|control| control.level() >= RETAINED_FLUSH_LEVEL)
+    }
+}

@@ -1,0 +1,85 @@
+//! D9: no value falls between a subscription's retained message and its live ones.
+//!
+//! Source: docs/decisions/0082-retained-messages-are-flushed.md. A subscriber that was given a retained value gets every later one, even
+//! if that was published before its SUBACK, and gets none of them first. As D10, this is checked for transient sessions in runs without faults.
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use super::Broken;
+use super::retained::{Write, writes};
+use crate::network::RETRANSMISSION_MS_MAX;
+use crate::oracle::{Conn, Delivery, Event, History, MessageId};
+
+/// In a calm run, an acknowledged message crosses the link to its subscriber's node and a short queue within this time.
+const ARRIVES_WITHIN: Duration = Duration::from_millis(RETRANSMISSION_MS_MAX + 200);
+
+pub fn check(history: &History) -> Result<(), Broken> {
+    if !history.calm {
+        return Ok(());
+    }
+    let mut reads: Vec<(Duration, &Delivery)> = Vec::new();
+    let mut got: BTreeMap<(Conn, Option<MessageId>), Duration> = BTreeMap::new();
+    let mut left: BTreeMap<Conn, Duration> = BTreeMap::new();
+    for entry in &history.entries {
+        match &entry.event {
+            Event::Delivered(delivery) => {
+                got.insert((delivery.conn, delivery.id), entry.at);
+                if delivery.retain && !history.clients[delivery.client as usize].durable {
+                    reads.push((entry.at, delivery));
+                }
+            }
+            Event::Lost { conn, .. }
+            | Event::DisconnectSent { conn, .. }
+            | Event::UnsubscribeSent { conn, .. } => {
+                left.entry(*conn).or_insert(entry.at);
+            }
+            _ => {}
+        }
+    }
+    let writes = writes(history);
+    for (at, read) in reads {
+        let Some(value) = read.id.and_then(|id| writes.get(&id)) else { continue };
+        let is_newer = |write: &Write| {
+            write.topic == value.topic && value.acked.is_some_and(|acked| acked < write.began)
+        };
+        let stays =
+            |acked: Duration| left.get(&read.conn).is_none_or(|left| *left > acked.max(at) + ARRIVES_WITHIN);
+        let missed = writes.iter().find(|(id, write)| {
+            let is_due = || !write.empty && write.acked.is_some_and(stays);
+            is_newer(write) && got.get(&(read.conn, Some(**id))).map_or_else(is_due, |last| *last < at)
+        });
+        if let Some((id, _)) = missed {
+            return Err(Broken::new(at, format!("{read:?} was never followed by {id:?}")));
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::testing::*;
+
+    #[test]
+    fn value_that_is_neither_retained_nor_live_is_flagged() {
+        let writing = |seq| {
+            let mut event = sent(seq);
+            let Event::PublishSent { retain, .. } = &mut event else { unreachable!() };
+            *retain = true;
+            event
+        };
+        let read = |seq| Event::Delivered(Delivery { retain: true, ..delivery(1, seq, 7) });
+        let is_fine = |end: Vec<Event>| {
+            let start = vec![writing(1), acked(1), writing(2), subscribing(), subscribed(), acked(2)];
+            let mut history = record([start, end].concat());
+            (history.calm, history.clients[0].durable) = (true, false);
+            check(&history).is_ok()
+        };
+        assert!(is_fine(vec![read(2)]));
+        assert!(is_fine(vec![read(1), delivered(1, 2, 8)]));
+        assert!(is_fine(vec![read(1), lost(1)]), "it left before the message was due");
+        assert!(!is_fine(vec![read(1)]));
+        assert!(!is_fine(vec![delivered(1, 2, 8), read(1)]));
+    }
+}
