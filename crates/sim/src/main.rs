@@ -39,7 +39,7 @@ const PROVE_SEEDS: u64 = 2000;
 
 /// Known seeds for mutants that are hard to detect. A proof tries them before it searches, so a stale one only costs time.
 const LIKELY_SEEDS: [(&str, u64); 3] =
-    [("subscribe-unmarked", 341), ("no-wall-clock", 120), ("clock-origin-kept", 539)];
+    [("old-lease-trusted", 75), ("subscribe-unmarked", 113), ("retained-unflushed", 59)];
 
 #[derive(Default)]
 struct Arguments {

@@ -31,7 +31,8 @@ struct Flush {
     routes: BTreeMap<StreamId, StreamSeq>,
     /// The partitions that they read from.
     groups: BTreeSet<GroupId>,
-    missing: BTreeSet<NodeId>,
+    /// The nodes that have answered. One that comes up later must answer too.
+    answered: BTreeSet<NodeId>,
     /// The SUBSCRIBEs that have passed the barrier.
     waiting: Vec<Waiting>,
     readers: Vec<ConnId>,
@@ -53,7 +54,7 @@ impl Flushes {
 
     pub(super) fn answered(&mut self, from: NodeId, query: u64) {
         if let Some(flush) = self.0.get_mut(&query) {
-            flush.missing.remove(&from);
+            flush.answered.insert(from);
         }
     }
 
@@ -98,9 +99,7 @@ impl Node {
         let nodes = self.nodes_to_flush();
         let (mut flushed, mut readers) = (Vec::new(), Vec::new());
         self.flushes.0.retain(|_, flush| {
-            flush.missing.retain(|node| nodes.contains(node));
-            let is_answered = flush.asked_at.is_some() && flush.missing.is_empty();
-            let is_over = is_answered || now >= flush.since + FLUSH_WAIT_MAX;
+            let is_over = nodes.is_subset(&flush.answered) || now >= flush.since + FLUSH_WAIT_MAX;
             if is_over {
                 flushed.append(&mut flush.waiting);
                 readers.append(&mut flush.readers);
@@ -110,13 +109,11 @@ impl Node {
         readers.into_iter().for_each(|conn| self.read_flushed(conn, now));
         let mut questions = Vec::new();
         for (query, flush) in self.flushes.0.iter_mut().take(FLUSHES_MAX) {
-            match flush.asked_at {
-                None => flush.missing.extend(&nodes),
-                Some(at) if now < at + FLUSH_ASK_AGAIN => continue,
-                Some(_) => {}
+            if flush.asked_at.is_some_and(|at| now < at + FLUSH_ASK_AGAIN) {
+                continue;
             }
             flush.asked_at = Some(now);
-            questions.extend(flush.missing.iter().map(|node| {
+            questions.extend(nodes.difference(&flush.answered).map(|node| {
                 let routes = flush.routes.iter().map(|(stream, seq)| (*stream, *seq)).collect();
                 let groups = flush.groups.iter().copied().collect();
                 (*node, PeerMessage::RetainedFlush { query: *query, routes, groups })
@@ -127,7 +124,7 @@ impl Node {
     }
 
     /// This node, and the live ones if they know flushes.
-    fn nodes_to_flush(&self) -> Vec<NodeId> {
+    fn nodes_to_flush(&self) -> BTreeSet<NodeId> {
         let all =
             self.control().filter(|_| self.peers_flush()).into_iter().flat_map(|control| control.nodes());
         let live = all.filter(|(_, status)| *status == NodeStatus::Live);
