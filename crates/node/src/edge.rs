@@ -63,6 +63,8 @@ pub enum ClientRequest {
         /// The publish.
         publish: Box<IdentifiedPublish>,
     },
+    /// A retained message of QoS 1 or 2 has left for its direct receivers. No answer: it only wakes the node, where a flush may wait.
+    HandedOver(PendingRetain),
     /// SUBSCRIBE. Answer: `Subscribed`, after the cluster barrier, then `Retained` messages.
     Subscribe {
         /// Packet identifier.
@@ -151,6 +153,7 @@ impl ClientRequest {
             | Self::Received { .. }
             | Self::Acknowledged { .. }
             | Self::Declined { .. }
+            | Self::HandedOver(_)
             | Self::RetainedTaken
             | Self::Closed { .. }
             | Self::SentAway => false,
@@ -177,6 +180,7 @@ impl ClientRequest {
             | ClientRequest::Declined { .. }
             | ClientRequest::Received { .. }
             | ClientRequest::Acknowledged { .. }
+            | ClientRequest::HandedOver(_)
             | ClientRequest::RetainedTaken
             | ClientRequest::SentAway
             | ClientRequest::Closed { .. } => 0,
@@ -471,7 +475,7 @@ pub struct ClientOutput {
     /// Changes of the connection's subscriptions in [`crate::Routing`]: applied before `requests` are handed over, so
     /// that a subscription is in force here before the node announces it.
     pub local: Vec<LocalChange>,
-    /// Requests to the node, in order.
+    /// Requests to the node, in order. They leave after `direct` and `forwards`.
     pub requests: Vec<ClientRequest>,
     /// Direct deliveries to connections of this node.
     pub direct: Vec<(ConnId, DirectDelivery)>,

@@ -135,6 +135,8 @@ pub enum PeerMessage {
         routes: Vec<(StreamId, StreamSeq)>,
         /// Only messages for these partitions count.
         groups: Vec<GroupId>,
+        /// A read follows, so the answer must travel behind the live copies of those messages.
+        precedes_read: bool,
     },
     /// Ask a partition's leader to answer when all that is now in one of its outboxes is applied. Not before level 3.
     OutboxFlush {
@@ -428,7 +430,7 @@ impl PeerMessage {
                 out.put_u8(12);
                 out.put_u64_le(index.0);
             }
-            PeerMessage::RetainedFlush { query, routes, groups } => {
+            PeerMessage::RetainedFlush { query, routes, groups, precedes_read } => {
                 out.put_u8(34);
                 out.put_u64_le(*query);
                 put_count(out, routes.len());
@@ -438,6 +440,7 @@ impl PeerMessage {
                 }
                 put_count(out, groups.len());
                 groups.iter().for_each(|group| out.put_u32_le(group.0));
+                out.put_u8(u8::from(*precedes_read));
             }
             PeerMessage::OutboxFlush { group, to, query } => {
                 out.put_u8(35);
@@ -765,7 +768,13 @@ fn read_retained_flush(reader: &mut Reader) -> Result<PeerMessage, Malformed> {
         routes.push((stream, StreamSeq(reader.u64("position")?)));
     }
     let groups = (0..reader.count(4, "group count")?).map(|_| reader.u32("group").map(GroupId));
-    Ok(PeerMessage::RetainedFlush { query, routes, groups: groups.collect::<Result<_, _>>()? })
+    let groups = groups.collect::<Result<_, _>>()?;
+    let precedes_read = match reader.u8("read flag")? {
+        0 => false,
+        1 => true,
+        _ => return Err(Malformed("read flag")),
+    };
+    Ok(PeerMessage::RetainedFlush { query, routes, groups, precedes_read })
 }
 
 fn read_bound_filters(reader: &mut Reader) -> Result<Vec<TopicFilter>, Malformed> {

@@ -10,7 +10,7 @@ use std::sync::{Arc, Weak};
 
 use quorate_state::GroupId;
 
-/// Lives until a retained message is stored in this partition, refused or given up.
+/// Lives until a retained message is stored in this partition and handed to its direct receivers, or refused or given up.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PendingRetain(Arc<GroupId>);
 

@@ -213,6 +213,7 @@ fn frames_of_level_3() -> Vec<PeerMessage> {
                 (StreamId::Group(GroupId(5)), StreamSeq(6)),
             ],
             groups: vec![GroupId(7), GroupId(8)],
+            precedes_read: true,
         },
         PeerMessage::OutboxFlush { group: GroupId(3), to: GroupId(4), query: 11 },
         PeerMessage::Flushed { query: 11 },

@@ -3,15 +3,16 @@
 //!
 //! Owns: the waiting messages, and when their wait ends. Does not: send or drop (see `direct`); defer the messages of a
 //! durable session's queue (its partition does).
-//! Invariants: messages leave in order of arrival; a stored value never follows a live one that may be newer.
+//! Invariants: live messages leave in order of arrival; a stored value takes its place among the live values of its topic.
 //! Limits: as much again as a transient session may queue, then order gives way; RETAINED_STALL_MAX.
-//! See: docs/decisions/0054-retained-before-live.md.
+//! See: docs/decisions/0054-retained-before-live.md, docs/decisions/0084-a-stored-value-takes-its-place.md.
 
 use core::time::Duration;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 
 use quorate_codec::TopicName;
+use quorate_state::Message;
 
 use super::queued::Queued;
 use crate::limits::RETAINED_STALL_MAX;
@@ -26,6 +27,10 @@ pub(super) struct Deferred {
     /// Retained messages still in the queue of the durable session.
     enqueued: usize,
     messages: VecDeque<Queued>,
+    /// The number of the first of them, counted from the first that ever waited.
+    first: usize,
+    /// Stored values, by the number of the live message that each follows, and then in order of arrival.
+    stored: BTreeMap<(usize, usize), Queued>,
     bytes: usize,
     /// The node is reading, and has flushed only the messages that came before it began.
     is_reading: bool,
@@ -36,9 +41,9 @@ pub(super) struct Deferred {
 /// The waiting values of one topic.
 #[derive(Debug, Default)]
 struct Values {
-    count: usize,
-    /// The last is stored before the topic is read.
-    is_flushed: bool,
+    numbers: VecDeque<usize>,
+    /// So many of them are stored before the topic is read.
+    flushed: usize,
 }
 
 impl Deferred {
@@ -89,16 +94,37 @@ impl Deferred {
     }
 
     pub(super) fn len(&self) -> usize {
-        self.messages.len()
+        self.messages.len() + self.stored.len()
     }
 
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Whether values of this retained topic wait, and none is newer than the stored one, which therefore must not overtake them.
-    pub(super) fn has_older_value_of(&self, topic: &TopicName) -> bool {
-        self.values.get(topic).is_some_and(|values| values.is_flushed)
+    /// The number of the last waiting value of its topic that a stored message must not overtake. The stored one is no older than those
+    /// that were flushed. If it is a later one, its own live copy is here too, and shows its place.
+    fn predecessor(&self, stored: &Message) -> Option<usize> {
+        let Values { numbers, flushed } = self.values.get(&stored.topic)?;
+        let is_copy = |at: &usize| {
+            let live = numbers.get(*at).and_then(|number| self.messages.get(number - self.first));
+            live.map(|live| &live.message.message).is_some_and(|live| {
+                (live.publisher, &live.payload, &live.properties)
+                    == (stored.publisher, &stored.payload, &stored.properties)
+            })
+        };
+        let older = (flushed.saturating_sub(1)..numbers.len()).find(is_copy).unwrap_or(*flushed);
+        numbers.get(older.checked_sub(1)?).copied()
+    }
+
+    /// Keeps a stored value behind the older live ones of its topic. Gives it back if none waits.
+    pub(super) fn push_stored(&mut self, mut queued: Queued) -> Option<Queued> {
+        let Some(after) = self.predecessor(&queued.message.message) else { return Some(queued) };
+        let last = self.stored.range((after, 0)..=(after, usize::MAX)).next_back();
+        let turn = last.map_or(0, |((_, turn), _)| turn + 1);
+        queued.compact();
+        self.bytes += queued.bytes();
+        self.stored.insert((after, turn), queued);
+        None
     }
 
     pub(super) fn push(&mut self, mut queued: Queued) {
@@ -106,22 +132,34 @@ impl Deferred {
         let message = &queued.message.message;
         if message.retain {
             let values = self.values.entry(message.topic.clone()).or_default();
-            *values = Values { count: values.count + 1, is_flushed: !self.is_reading };
+            values.numbers.push_back(self.first + self.messages.len());
+            if !self.is_reading {
+                values.flushed = values.numbers.len();
+            }
         }
         self.bytes += queued.bytes();
         self.messages.push_back(queued);
     }
 
     pub(super) fn pop(&mut self) -> Option<Queued> {
-        let queued = self.messages.pop_front()?;
+        let stored = self.stored.first_entry().filter(|stored| stored.key().0 < self.first);
+        let queued = stored.map(|stored| stored.remove()).or_else(|| self.pop_live())?;
         self.bytes -= queued.bytes();
+        Some(queued)
+    }
+
+    fn pop_live(&mut self) -> Option<Queued> {
+        let queued = self.messages.pop_front()?;
+        self.first += 1;
         let message = &queued.message.message;
         if message.retain
-            && let Entry::Occupied(mut values) = self.values.entry(message.topic.clone())
+            && let Entry::Occupied(mut entry) = self.values.entry(message.topic.clone())
         {
-            values.get_mut().count -= 1;
-            if values.get().count == 0 {
-                values.remove();
+            let values = entry.get_mut();
+            values.numbers.pop_front();
+            values.flushed = values.flushed.saturating_sub(1);
+            if values.numbers.is_empty() {
+                entry.remove();
             }
         }
         Some(queued)

@@ -118,14 +118,7 @@ impl Client {
     pub(super) fn deliver_direct(&mut self, delivery: DirectDelivery, out: &mut ClientOutput, now: Duration) {
         let DirectDelivery { qos, retain, identifiers, message, is_compact } = delivery;
         let expiry_s = message.message.expiry_s;
-        self.offer_behind_deferred(
-            Queued { qos, retain, identifiers, expiry_s, since: now, message, is_compact },
-            out,
-            now,
-        );
-    }
-
-    fn offer_behind_deferred(&mut self, queued: Queued, out: &mut ClientOutput, now: Duration) {
+        let queued = Queued { qos, retain, identifiers, expiry_s, since: now, message, is_compact };
         let Some(deferred) = &mut self.outgoing.deferred else { return self.offer(queued, out, now) };
         deferred.push(queued);
         if let Some(oldest) = self.outgoing.pop_excess(&self.config) {
@@ -161,18 +154,15 @@ impl Client {
         out: &mut ClientOutput,
         now: Duration,
     ) {
-        let must_follow = self
-            .outgoing
-            .deferred
-            .as_ref()
-            .is_some_and(|deferred| deferred.has_older_value_of(&message.topic));
         let message = Arc::new(DirectMessage::new(message));
         let identifiers = identifier.into_iter().collect();
         let queued =
             Queued { qos, retain: true, identifiers, expiry_s, since: now, message, is_compact: false };
-        if must_follow {
-            self.offer_behind_deferred(queued, out, now);
-        } else {
+        let unheld = match &mut self.outgoing.deferred {
+            Some(deferred) => deferred.push_stored(queued),
+            None => Some(queued),
+        };
+        if let Some(queued) = unheld.or_else(|| self.outgoing.pop_excess(&self.config)) {
             self.offer(queued, out, now);
         }
     }

@@ -73,6 +73,8 @@ struct Pending {
     rejected: Option<ReasonCode>,
     /// What to hand over once all partitions have it.
     direct: Option<(Arc<RouteMatch>, Arc<DirectMessage>)>,
+    /// Keeps flushes waiting for that hand-over, which follows the store.
+    retain: Option<PendingRetain>,
     /// Reason for PUBACK or PUBREC when all went well. A failure, if what was routed is a dead letter.
     reason: ReasonCode,
     /// The request for the lease that covers it.
@@ -294,7 +296,8 @@ impl Client {
             if may_be_refused && !self.publishing.answers.is_empty() {
                 return;
             }
-            let Some(first) = self.publishing.pending.pop_front() else { return };
+            let Some(mut first) = self.publishing.pending.pop_front() else { return };
+            out.requests.extend(first.retain.take().map(ClientRequest::HandedOver));
             let Pending { number, token, proof, rejected, direct, reason, needed, was_taken, words, .. } =
                 first;
             let rejected = rejected.or_else(|| self.refused_before(&token));
@@ -523,6 +526,7 @@ impl Client {
     ) {
         let route = self.publishing.cache.lookup(context.routing, message.topic.as_str());
         let retain = context.routing.begin_retain(&message);
+        let unhanded = retain.clone();
         let number = self.publishing.next_number();
         // [MQTT-3.4.2-1] 0x10 tells the publisher that nobody has subscribed.
         let unmatched = route.is_empty() && !message.retain;
@@ -586,6 +590,7 @@ impl Client {
             outstanding,
             proof: None,
             rejected: None,
+            retain: unhanded.filter(|_| direct.is_some()),
             direct,
             reason: refusal.unwrap_or(reason),
             needed,
@@ -611,6 +616,7 @@ impl Client {
             proof,
             rejected,
             direct,
+            retain: None,
             reason,
             needed,
             was_taken,

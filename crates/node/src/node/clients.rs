@@ -114,6 +114,7 @@ impl Node {
             ClientRequest::PublishIdentified { number, publish } => {
                 self.publish_identified(conn, number, *publish)
             }
+            ClientRequest::HandedOver(retain) => drop(retain),
             ClientRequest::Subscribe { packet_id, filters } => self.subscribe(conn, packet_id, filters),
             ClientRequest::Unsubscribe { packet_id, filters } => self.unsubscribe(conn, packet_id, filters),
             ClientRequest::Acknowledged { packet_ids } => self.acknowledge(conn, packet_ids),

@@ -64,8 +64,8 @@ impl Node {
                 self.bound_asked((from, query), group, filters, confirms);
             }
             PeerMessage::RetainedBound { query, index } => self.retained_bound(query, index),
-            PeerMessage::RetainedFlush { query, routes, groups } => {
-                self.flush_questions.asked((from, query), routes, groups, now);
+            PeerMessage::RetainedFlush { query, routes, groups, precedes_read } => {
+                self.flush_questions.asked((from, query), routes, groups, precedes_read, now);
             }
             PeerMessage::OutboxFlush { group, to, query } => {
                 self.outbox_flush_asked(from, (group, to), query)

@@ -116,7 +116,8 @@ impl Node {
             questions.extend(nodes.difference(&flush.answered).map(|node| {
                 let routes = flush.routes.iter().map(|(stream, seq)| (*stream, *seq)).collect();
                 let groups = flush.groups.iter().copied().collect();
-                (*node, PeerMessage::RetainedFlush { query: *query, routes, groups })
+                let precedes_read = !flush.readers.is_empty();
+                (*node, PeerMessage::RetainedFlush { query: *query, routes, groups, precedes_read })
             }));
         }
         questions.into_iter().for_each(|(node, question)| self.send(node, question));

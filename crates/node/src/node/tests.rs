@@ -276,7 +276,7 @@ impl World {
         let mut written = BTreeMap::new();
         while let Some(action) = member.node.poll_action() {
             match action {
-                Action::Send(to, message) => {
+                Action::Send(to, message) | Action::SendBehindForwards(to, message) => {
                     // Through the wire form, as a real link would.
                     let mut frame = BytesMut::new();
                     message.encode(&mut frame);

@@ -487,10 +487,27 @@ impl ConnectionTask {
 
     fn handle_mailbox(&mut self) {
         // Taken first and handled last, so that no delivery overtakes an event.
+        self.take_direct();
+        let mut events = self.mailbox.take_events();
+        // A stored value finds its place among the live ones that came before it, so they go first. They wait for the read anyway.
+        if let Some(at) = events.iter().position(|event| matches!(event, ClientEvent::Retained { .. })) {
+            let later = events.split_off(at);
+            self.handle_events(std::mem::replace(&mut events, later));
+            self.handle_direct();
+            self.take_direct();
+            self.handle_direct();
+        }
+        self.handle_events(events);
+        self.handle_direct();
+    }
+
+    fn take_direct(&mut self) {
         if self.waiting.is_empty() {
             self.waiting = VecDeque::from(self.mailbox.take_direct()).into();
         }
-        let events = self.mailbox.take_events();
+    }
+
+    fn handle_events(&mut self, events: Vec<ClientEvent>) {
         if !events.is_empty() {
             // A buffer that grows with each message is copied again and again.
             self.client.output().reserve(events.iter().map(delivery_bytes).sum());
@@ -536,6 +553,9 @@ impl ConnectionTask {
                 self.shared.diagnostics.client_log.connected(self.who(), self.shared.clock.now());
             }
         }
+    }
+
+    fn handle_direct(&mut self) {
         if self.waiting.is_empty() {
             return;
         }

@@ -40,6 +40,7 @@ impl PublishTimes {
                 | ClientRequest::Declined { .. }
                 | ClientRequest::Received { .. }
                 | ClientRequest::Acknowledged { .. }
+                | ClientRequest::HandedOver(_)
                 | ClientRequest::RetainedTaken
                 | ClientRequest::SentAway
                 | ClientRequest::Closed { .. } => continue,

@@ -111,6 +111,7 @@ impl PeerReceiver {
     fn direct(&self, peer: NodeId, frames: Vec<Frame>) -> bool {
         let Some(context) = self.context.get().and_then(Weak::upgrade) else { return false };
         let (mut deliveries, mut marked, mut answers) = (Vec::new(), Vec::new(), Vec::new());
+        let mut flushed = Vec::new();
         {
             let mut routing = context.router.routing.read();
             for frame in frames {
@@ -142,6 +143,7 @@ impl PeerReceiver {
                         }
                         routing = context.router.routing.read();
                     }
+                    Ok(answer @ PeerMessage::Flushed { .. }) => flushed.push(answer),
                     Ok(PeerMessage::Counters { values }) => {
                         context.diagnostics.peer_figures.lock().note(
                             peer,
@@ -160,6 +162,7 @@ impl PeerReceiver {
         context.router.marks_answered(marked);
         // The link carries what is for others too: it gives way to nobody.
         let _pause = context.router.deliver_direct(&mut deliveries);
+        flushed.into_iter().for_each(|answer| self.inbox.report(Event::Peer(peer, answer)));
         // Who gets the answer may rely on what came before the mark being with its receivers.
         if let Some(links) = &context.links {
             for answer in answers {

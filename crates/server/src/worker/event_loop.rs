@@ -216,6 +216,7 @@ impl Worker {
                 | ClientRequest::Release { .. }
                 | ClientRequest::Declined { .. }
                 | ClientRequest::Received { .. }
+                | ClientRequest::HandedOver(_)
                 | ClientRequest::RetainedTaken
                 | ClientRequest::SentAway
                 | ClientRequest::Closed { .. } => (),
@@ -295,6 +296,12 @@ impl Worker {
                 let encode = |out: &mut _| message.encode(out);
                 let sent = self.context.links.as_ref().is_some_and(|links| links.send(to, urgency, encode));
                 if !sent {
+                    self.context.metrics.peer_messages_lost.add(1);
+                }
+            }
+            Action::SendBehindForwards(to, message) => {
+                let encode = |out: &mut _| message.encode(out);
+                if !self.context.links.as_ref().is_some_and(|links| links.forward(to, encode)) {
                     self.context.metrics.peer_messages_lost.add(1);
                 }
             }

@@ -1,7 +1,7 @@
 //! D9: no value falls between a subscription's retained message and its live ones.
 //!
 //! Source: docs/decisions/0082-retained-messages-are-flushed.md. A subscriber that was given a retained value gets every later one, even
-//! if that was published before its SUBACK, and gets none of them first. As D10, this is checked for transient sessions in runs without faults.
+//! if that was published before its SUBACK, and gets none of them first. No earlier one follows it (D15). As D10, this is checked for transient sessions in runs without faults.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -43,6 +43,14 @@ pub fn check(history: &History) -> Result<(), Broken> {
         let is_newer = |write: &Write| {
             write.topic == value.topic && value.acked.is_some_and(|acked| acked < write.began)
         };
+        let is_later = |id: &MessageId| got.get(&(read.conn, Some(*id))).is_some_and(|last| *last > at);
+        let overtaken = writes.iter().find(|(id, write)| {
+            let is_predecessor = read.id.is_some_and(|own| id.publisher == own.publisher && id.seq < own.seq);
+            write.topic == value.topic && is_predecessor && is_later(id)
+        });
+        if let Some((id, _)) = overtaken {
+            return Err(Broken::new(at, format!("{read:?} came before {id:?}")));
+        }
         let stays =
             |acked: Duration| left.get(&read.conn).is_none_or(|left| *left > acked.max(at) + ARRIVES_WITHIN);
         let missed = writes.iter().find(|(id, write)| {
@@ -80,6 +88,7 @@ mod tests {
         assert!(is_fine(vec![read(1), delivered(1, 2, 8)]));
         assert!(is_fine(vec![read(1), lost(1)]), "it left before the message was due");
         assert!(!is_fine(vec![read(1)]));
+        assert!(!is_fine(vec![read(2), delivered(1, 1, 8)]));
         assert!(!is_fine(vec![delivered(1, 2, 8), read(1)]));
     }
 }

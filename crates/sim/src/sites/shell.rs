@@ -225,7 +225,7 @@ impl Sites {
         let first = self.places_of(self.site_of(place)).start;
         let Some(process) = self.process(place, run) else { return };
         match action {
-            Action::Send(to, message) => {
+            Action::Send(to, message) | Action::SendBehindForwards(to, message) => {
                 let mut bytes = BytesMut::new();
                 message.encode(&mut bytes);
                 self.send(place, first + to.0 as usize - 1, bytes.freeze());

@@ -372,7 +372,7 @@ impl World {
         process.requests.extend(out.requests.into_iter().map(|request| (conn, request)));
     }
 
-    fn forward(&mut self, place: usize, process: &Process, to: NodeId, message: &PeerMessage) {
+    pub(super) fn forward(&mut self, place: usize, process: &Process, to: NodeId, message: &PeerMessage) {
         let mut frame = BytesMut::new();
         message.encode(&mut frame);
         self.send_frame(place, process, to, Lane::Routing, frame.freeze(), false);
@@ -560,6 +560,9 @@ impl ServerConnection {
             self.client.handle_timeout(&context, out, now);
         }
         while let Some(event) = self.events.pop_front() {
+            if matches!(event, ClientEvent::Retained { .. }) && !self.direct.is_empty() {
+                self.client.handle_direct(|_| self.direct.pop_front(), &context, out, now);
+            }
             self.client.handle_event(event, &context, out, now);
         }
         if !self.direct.is_empty() {

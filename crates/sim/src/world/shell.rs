@@ -208,6 +208,7 @@ impl World {
                 };
                 self.send_frame(place, process, to, Lane::Raft, frame.freeze(), lossy);
             }
+            Action::SendBehindForwards(to, message) => self.forward(place, process, to, &message),
             Action::Persist { ticket, mut records, sync } => {
                 if self.mutant == Some(Mutant::VoteNotPersisted) {
                     records.retain(|record| !matches!(record, LogRecord::HardState { .. }));

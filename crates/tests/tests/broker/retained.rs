@@ -96,6 +96,37 @@ fn subscriber_gets_a_retained_message_that_is_not_stored_yet() {
 }
 
 #[test]
+fn stored_value_does_not_overtake_earlier_values_of_its_publisher() {
+    const LAST: u8 = 6;
+    for nodes in [1, 3] {
+        let cluster = Cluster::start(&format!("retained-order-{nodes}"), nodes).unwrap();
+        let mut publisher = connect(&cluster, 0, &Connect::transient("device"));
+        let mut subscriber = connect(&cluster, 1, &Connect::transient("dashboard"));
+        for number in 1..=100 {
+            let topic = format!("state/{number}");
+            let value = |value: u8| publish_bytes(&topic, &[value], true, Some(value.into()));
+            subscriber.send(&subscribe_bytes(number, &[&topic])).unwrap();
+            for value in (1..=LAST).map(value) {
+                publisher.send(&value).unwrap();
+            }
+            (0..LAST).for_each(|_| assert!(publisher.read().unwrap().is_some()));
+            let (mut values, mut is_subscribed) = (Vec::new(), false);
+            while !is_subscribed || values.last() != Some(&u8::MAX) {
+                if let Packet::Publish(publish) = subscriber.read().unwrap().expect("the connection stays") {
+                    publish.packet_id.into_iter().for_each(|packet_id| subscriber.puback(packet_id).unwrap());
+                    values.push(publish.payload[0]);
+                } else {
+                    // A live message marks the end of the retained ones.
+                    is_subscribed = true;
+                    publisher.send(&publish_bytes(&topic, &[u8::MAX], false, None)).unwrap();
+                }
+            }
+            assert!(values.is_sorted() && values.contains(&LAST), "{nodes} nodes, {topic}: {values:?}");
+        }
+    }
+}
+
+#[test]
 fn thousands_of_single_subscribes_are_all_acknowledged_and_then_in_force() {
     for nodes in [1, 3] {
         let cluster = Cluster::start(&format!("subscribe-singles-{nodes}"), nodes).unwrap();

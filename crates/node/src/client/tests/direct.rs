@@ -343,22 +343,37 @@ fn first_subscription_gets_nothing_live_before_its_retained_messages() {
 }
 
 #[test]
-fn stored_value_follows_the_live_ones_only_if_all_came_before_its_read() {
-    let value = |topic, payload| {
-        let message = Message { retain: true, ..message(topic, ZERO, payload) };
+fn stored_value_takes_its_place_among_the_live_ones_of_its_topic() {
+    let value = |payload| {
+        let message = Message { retain: true, ..message("t", ZERO, payload) };
         DirectDelivery { message: Arc::new(DirectMessage::new(message)), ..delivery(ZERO, "") }
     };
-    let mut client = Harness::transient();
-    client.send(subscribe(1, &[("#", ONE)]));
-    client.direct(value("a", "a early"));
-    client.direct(value("b", "b early"));
-    client.event(read_begins(1));
-    client.received();
-    client.direct(value("b", "b late"));
-    client.event(retained("a", "a stored"));
-    client.event(retained("b", "b stored"));
-    client.event(ClientEvent::RetainedEnded);
-    assert_eq!(payloads(&client.publishes()), ["b stored", "a early", "b early", "b late", "a stored"]);
+    // Live values before the read and during it, the stored one, and what is sent. Only the stored one has RETAIN, shown as `r`.
+    for (flushed, later, stored, expected) in [
+        ("", "2 3", "1", "1r 2 3"),
+        ("", "1 2 3", "1", "1r 1 2 3"),
+        ("", "1 2 3", "3", "1 2 3r 3"),
+        ("1", "", "1", "1r 1"),
+        ("1 2", "3", "2", "1 2r 2 3"),
+        ("1", "2 3", "2", "1 2r 2 3"),
+        // Its live copy never comes, as with No Local.
+        ("1", "3", "2", "1 2r 3"),
+        ("on off", "", "on", "on off onr"),
+    ] {
+        let mut client = Harness::transient();
+        client.send(subscribe(1, &[("#", ONE)]));
+        flushed.split_whitespace().for_each(|payload| client.direct(value(payload)));
+        client.event(read_begins(1));
+        client.received();
+        later.split_whitespace().for_each(|payload| client.direct(value(payload)));
+        client.event(retained("t", stored));
+        client.event(ClientEvent::RetainedEnded);
+        let publishes = client.publishes();
+        let flags = publishes.iter().map(|publish| if publish.retain { "r" } else { "" });
+        let sent: Vec<_> =
+            payloads(&publishes).iter().zip(flags).map(|(text, flag)| format!("{text}{flag}")).collect();
+        assert_eq!(sent.join(" "), expected);
+    }
 }
 
 #[test]

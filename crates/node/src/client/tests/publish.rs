@@ -489,3 +489,16 @@ fn what_waited_for_the_lease_is_judged_by_the_room_of_then() {
     assert_eq!(harness.pubacks(), [(1, ReasonCode::QUOTA_EXCEEDED)]);
     assert!(harness.requests().is_empty() && harness.client.wants_read());
 }
+
+#[test]
+fn retained_message_is_pending_until_it_has_left_for_its_direct_receivers() {
+    let mut harness = Harness::transient();
+    transient_route(&mut harness, "a");
+    let Packet::Publish(publish) = publish_1("a", 10) else { panic!() };
+    harness.send(Packet::Publish(Publish { retain: true, ..publish }));
+    let (cut, groups) = (harness.routing.cut_retains(), [asked(&mut harness)[0].1[0].0]);
+    assert!(cut.is_pending(&groups), "the store alone does not end it");
+    harness.applied(1);
+    assert!(matches!(harness.requests()[..], [ClientRequest::HandedOver(_)]));
+    assert!(!cut.is_pending(&groups));
+}

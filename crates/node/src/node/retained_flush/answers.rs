@@ -20,6 +20,7 @@ use crate::pending_retain::RetainCut;
 struct Question {
     since: Duration,
     groups: Vec<GroupId>,
+    precedes_read: bool,
     awaits: Awaits,
 }
 
@@ -44,9 +45,11 @@ impl FlushQuestions {
         asker: (NodeId, u64),
         routes: Vec<Announcement>,
         groups: Vec<GroupId>,
+        precedes_read: bool,
         now: Duration,
     ) {
-        self.0.entry(asker).or_insert(Question { since: now, groups, awaits: Awaits::Routes(routes) });
+        let awaits = Awaits::Routes(routes);
+        self.0.entry(asker).or_insert(Question { since: now, groups, precedes_read, awaits });
     }
 
     pub(in crate::node) fn cut(&mut self, asker: (NodeId, u64), cut: RetainCut) {
@@ -70,13 +73,19 @@ impl Node {
                     self.actions.push_back(Action::CutRetains { from, query });
                 }
                 Awaits::Stores(cut) if !cut.is_pending(&question.groups) => {
-                    answered.push((from, query));
+                    answered.push((from, PeerMessage::Flushed { query }, question.precedes_read));
                     return false;
                 }
                 Awaits::Routes(_) | Awaits::Cut | Awaits::Stores(_) => {}
             }
             now < question.since + FLUSH_WAIT_MAX
         });
-        answered.into_iter().for_each(|(from, query)| self.send(from, PeerMessage::Flushed { query }));
+        for (asker, answer, precedes_read) in answered {
+            if precedes_read && asker != self.id && self.peers_up.contains(&asker) {
+                self.actions.push_back(Action::SendBehindForwards(asker, answer));
+            } else {
+                self.send(asker, answer);
+            }
+        }
     }
 }

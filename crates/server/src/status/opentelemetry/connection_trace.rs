@@ -117,6 +117,7 @@ impl ConnectionTrace {
                 | ClientRequest::Claim { .. }
                 | ClientRequest::Release { .. }
                 | ClientRequest::Declined { .. }
+                | ClientRequest::HandedOver(_)
                 | ClientRequest::RetainedTaken
                 | ClientRequest::SentAway
                 | ClientRequest::Closed { .. } => (),
