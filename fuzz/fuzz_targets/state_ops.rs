@@ -109,7 +109,10 @@ impl World {
                 expiry: bytes.flag().then_some(SessionExpiry::After(3)),
                 normal: bytes.flag(),
             },
-            3 => Command::Subscribe { session, epoch, filters: vec![subscription(bytes)] },
+            3 => {
+                let routed_after = bytes.flag().then(|| StreamSeq(bytes.below(8) as u64));
+                Command::Subscribe { session, epoch, filters: vec![subscription(bytes)], routed_after }
+            }
             4 => Command::Unsubscribe { session, epoch, filters: vec![filter(FILTERS[bytes.below(6)])] },
             5 => Command::Acknowledge { session, epoch, packet_ids: ids(bytes) },
             6 => Command::Receive { session, epoch, packet_ids: ids(bytes) },

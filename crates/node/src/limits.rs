@@ -130,6 +130,10 @@ pub const ROUTES_LINGERING_MAX: usize = 100_000;
 /// How many routes of closed connections end in one tick: a few milliseconds for each node's worker.
 pub const ROUTES_ENDED_PER_TICK_MAX: usize = 1024;
 
+/// A node announces early routes only while it has no more than this underway to control, with them. Each saves the time of a commit, but
+/// costs two more commands.
+pub const EARLY_ROUTES_BYTES_MAX: usize = 1024;
+
 /// Filters that one tick checks for routes of dead incarnations. A million take 25 s.
 pub const FILTERS_SWEPT_PER_TICK_MAX: usize = 2048;
 

@@ -15,6 +15,7 @@ mod connection;
 mod definitions;
 mod deliver;
 mod disk_watch;
+mod early_routes;
 mod explain;
 mod flows;
 mod fresh_lease;

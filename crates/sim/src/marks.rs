@@ -46,6 +46,7 @@ marks! {
     NewIncarnation, "new-incarnation", "a node that was given up began anew without a restart";
     StreamRewound, "stream-rewound", "a leader refused a piece of a stream, which went back";
     Prefetched, "prefetched", "a node asked for messages beyond the window of a client";
+    RouteChecked, "route-checked", "a node asked a partition to check a route that was announced early";
     BarrierWaited, "barrier-waited", "SUBACK waited for a node that did not answer";
     Revoked, "revoked", "the ban of a client was answered";
     Takeover, "takeover", "a connection ended because its session had another";

@@ -206,6 +206,7 @@ impl Mutant {
             Mutant::NoWallClock | Mutant::ClockOriginKept => features.nights,
             Mutant::RevocationUnawaited => features.revocations,
             Mutant::RetainedUnflushed => features.retained && features.is_calm(),
+            Mutant::DeletionResurrected => features.retained,
             Mutant::SubscribeUnmarked => features.stalls && features.retained,
             _ => true,
         }

@@ -290,6 +290,15 @@ pub enum Command {
         epoch: Epoch,
         /// Filters, in packet order.
         filters: Vec<SubscribeFilter>,
+        /// The node itself sees to it that control has the partition's routes for these filters, after control has applied the
+        /// partition's outbox up to here. Not before level 3.
+        routed_after: Option<StreamSeq>,
+    },
+    /// Control may have a route to this partition that the partition did not ask for. It withdraws that unless a session needs it. Not before
+    /// level 3.
+    CheckRoute {
+        /// Topic filter. A shared one is ignored.
+        filter: TopicFilter,
     },
     /// UNSUBSCRIBE of a durable session; of a transient one for shared subscriptions.
     Unsubscribe {

@@ -132,6 +132,9 @@ pub const ROUTE_SWEEP_LEVEL: u32 = 3;
 /// From this level on, a SUBSCRIBE waits for the retained messages that other nodes have routed without it.
 pub const RETAINED_FLUSH_LEVEL: u32 = 3;
 
+/// From this level on, a node may announce a partition's route while the partition still commits the subscription.
+pub const EARLY_ROUTES_LEVEL: u32 = 3;
+
 /// What is fixed when a cluster is bootstrapped.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClusterConfig {
@@ -792,6 +795,7 @@ impl Apply for Control {
             | Command::Connect { .. }
             | Command::Disconnect { .. }
             | Command::Subscribe { .. }
+            | Command::CheckRoute { .. }
             | Command::Unsubscribe { .. }
             | Command::Acknowledge { .. }
             | Command::Enqueue { .. }

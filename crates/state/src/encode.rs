@@ -87,6 +87,8 @@ pub(crate) mod tag {
     pub(crate) const ASK_OUTBOX: u8 = 53;
     pub(crate) const TAKE_EVENT: u8 = 54;
     pub(crate) const CLAIM_MESSAGE: u8 = 55;
+    pub(crate) const SUBSCRIBE_ROUTED: u8 = 56;
+    pub(crate) const CHECK_ROUTE: u8 = 57;
 }
 
 const PUBLISH_STORE_RETAINED: u8 = 0b01;
@@ -551,10 +553,20 @@ impl Command {
                     put_expiry(out, *expiry);
                 }
             }
-            Self::Subscribe { session, epoch, filters } => {
-                put_session(out, tag::SUBSCRIBE, *session, *epoch);
+            Self::Subscribe { session, epoch, filters, routed_after } => {
+                put_session(
+                    out,
+                    routed_after.map_or(tag::SUBSCRIBE, |_| tag::SUBSCRIBE_ROUTED),
+                    *session,
+                    *epoch,
+                );
                 put_count(out, filters.len());
                 filters.iter().for_each(|filter| put_subscribe_filter(out, filter));
+                routed_after.iter().for_each(|seq| out.put_u64_le(seq.0));
+            }
+            Self::CheckRoute { filter } => {
+                out.put_u8(tag::CHECK_ROUTE);
+                put_text(out, filter.as_str());
             }
             Self::Unsubscribe { session, epoch, filters } => {
                 put_session(out, tag::UNSUBSCRIBE, *session, *epoch);
@@ -836,10 +848,14 @@ impl Command {
                 let expiry = if reader.flag()? { Some(expiry(&mut reader)?) } else { None };
                 Self::Disconnect { session, epoch, expiry, normal }
             }
-            tag::SUBSCRIBE => {
+            tag @ (tag::SUBSCRIBE | tag::SUBSCRIBE_ROUTED) => {
                 let (session, epoch) = session_epoch(&mut reader)?;
-                Self::Subscribe { session, epoch, filters: list(&mut reader, subscribe_filter)? }
+                let filters = list(&mut reader, subscribe_filter)?;
+                let routed_after =
+                    (tag == tag::SUBSCRIBE_ROUTED).then(|| reader.u64().map(StreamSeq)).transpose()?;
+                Self::Subscribe { session, epoch, filters, routed_after }
             }
+            tag::CHECK_ROUTE => Self::CheckRoute { filter: reader.topic_filter()? },
             tag::UNSUBSCRIBE => {
                 let (session, epoch) = session_epoch(&mut reader)?;
                 Self::Unsubscribe { session, epoch, filters: list(&mut reader, Reader::topic_filter)? }

@@ -211,6 +211,12 @@ impl GroupState {
         self.outboxes.push(to, command)
     }
 
+    /// As [`Self::post`], for a command that can wait for the next one, or for the next tick.
+    pub(crate) fn post_unhurried(&mut self, to: GroupId, command: &Command) -> StreamSeq {
+        self.grown.insert(to);
+        self.outboxes.push_unhurried(to, command)
+    }
+
     /// As [`Self::post`], for a command that ends with a message of this group's log.
     pub(crate) fn post_message(&mut self, to: GroupId, head: Bytes, message: MessageRef) -> StreamSeq {
         self.grown.insert(to);

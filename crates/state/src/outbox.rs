@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::command::Command;
-use crate::encode::head_retains;
-use crate::ids::{GroupId, LogIndex, MessageRef, ShareId, StreamSeq};
+use crate::encode::{head_retains, tag};
+use crate::ids::{CONTROL, GroupId, LogIndex, MessageRef, ShareId, StreamSeq};
 use crate::limits::{OUTBOX_BYTES_MAX, OUTBOX_MESSAGES_MAX};
 use crate::wire::{DecodeError, Reader};
 
@@ -34,7 +34,8 @@ pub enum OutboxItem {
     },
 }
 
-/// The last commands of an outbox that hold something up. Its other commands are messages whose publishers have their answers.
+/// The last commands of an outbox that hold something up. Its other commands are messages whose publishers have their answers,
+/// and routes that no SUBSCRIBE waits for.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Awaited {
     /// An answer or a share group's window waits until this one is sent.
@@ -99,8 +100,10 @@ struct Outbox {
     items: VecDeque<OutboxItem>,
     /// Bytes of the messages that items refer to.
     message_bytes: u64,
-    /// Not stored: the items tell it again.
+    /// Not stored: the items tell it again, and then every route counts.
     awaited: Awaited,
+    /// The last withdrawal of a route. Not stored either, so it counts only beyond `applied`.
+    withdrawal: StreamSeq,
     /// The checkpoint has the items after `stored_from`, up to `stored_to`.
     stored_from: StreamSeq,
     stored_to: StreamSeq,
@@ -121,8 +124,11 @@ impl Outbox {
             OutboxItem::Command(_) => None,
             OutboxItem::Message { head, .. } => head_retains(head),
         };
+        let seq = StreamSeq(self.last().0 + 1);
+        if matches!(&item, OutboxItem::Command(command) if command.first() == Some(&tag::ROUTE_REMOVE)) {
+            self.withdrawal = seq;
+        }
         self.items.push_back(item);
-        let seq = self.last();
         match retains {
             None => self.awaited.sent = seq,
             Some(true) => self.awaited = Awaited { sent: seq, applied: seq },
@@ -150,6 +156,26 @@ impl Outboxes {
         let mut encoded = BytesMut::with_capacity(command.encoded_len());
         command.encode(&mut encoded);
         self.0.entry(to).or_default().push(OutboxItem::Command(encoded.freeze()))
+    }
+
+    /// As [`Self::push`], for a command that holds nothing up unless [`Self::hurry`] says so.
+    pub(crate) fn push_unhurried(&mut self, to: GroupId, command: &Command) -> StreamSeq {
+        let awaited = self.awaited(to);
+        let seq = self.push(to, command);
+        self.0.entry(to).or_default().awaited = awaited;
+        seq
+    }
+
+    /// An answer waits until this command is sent.
+    pub(crate) fn hurry(&mut self, to: GroupId, seq: StreamSeq) {
+        if let Some(outbox) = self.0.get_mut(&to) {
+            outbox.awaited.sent = outbox.awaited.sent.max(seq);
+        }
+    }
+
+    /// Whether a command for control after this position withdraws a route, or is forgotten and may have.
+    pub(crate) fn may_withdraw_after(&self, seq: StreamSeq) -> bool {
+        self.0.get(&CONTROL).is_some_and(|outbox| outbox.withdrawal.max(outbox.applied) > seq)
     }
 
     /// Adds a command that ends with a message of this group's log; returns its position. The message is needed until

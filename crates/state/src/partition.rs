@@ -517,9 +517,10 @@ impl Partition {
             Command::WillsHandedOver { wills } => self.wills_handed_over(&wills, effects),
             Command::AwaitWills { session, epoch } => self.await_wills(place, session, epoch, effects),
             Command::SentAway { session, epoch } => self.sent_away(session, epoch, effects),
-            Command::Subscribe { session, epoch, filters } => {
-                self.subscribe(place, session, epoch, filters, effects);
+            Command::Subscribe { session, epoch, filters, routed_after } => {
+                self.subscribe(place, (session, epoch), &filters, routed_after, effects);
             }
+            Command::CheckRoute { filter } => self.check_route(filter),
             Command::Unsubscribe { session, epoch, filters } => {
                 self.unsubscribe(place, session, epoch, &filters, effects);
             }

@@ -186,7 +186,12 @@ impl Driven<Partition> {
     }
 
     pub(crate) fn subscribe(&mut self, held: Held, filters: &[SubscribeFilter]) -> Vec<Effect> {
-        self.one(Command::Subscribe { session: held.session, epoch: held.epoch, filters: filters.to_vec() })
+        self.one(Command::Subscribe {
+            session: held.session,
+            epoch: held.epoch,
+            filters: filters.to_vec(),
+            routed_after: None,
+        })
     }
 
     pub(crate) fn disconnect(&mut self, held: Held) -> Vec<Effect> {

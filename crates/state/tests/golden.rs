@@ -126,7 +126,7 @@ fn commands() -> Vec<Command> {
         },
         Command::Disconnect { session, epoch, expiry: None, normal: false },
         Command::Disconnect { session, epoch, expiry: Some(SessionExpiry::After(5)), normal: true },
-        Command::Subscribe { session, epoch, filters: subscribe_filters() },
+        Command::Subscribe { session, epoch, filters: subscribe_filters(), routed_after: None },
         Command::Unsubscribe { session, epoch, filters: vec![filter("a/#"), filter("+")] },
         Command::Acknowledge { session, epoch, packet_ids: ids(&[1, 2, 65_535]) },
         Command::Receive { session, epoch, packet_ids: ids(&[3]) },
@@ -303,7 +303,7 @@ fn partition() -> Partition {
         connect(text("sensor-8"), 2),
         connect(text("sensor-9"), 1),
         connect(text("sensor-9"), 1),
-        Command::Subscribe { session, epoch, filters: subscribe_filters() },
+        Command::Subscribe { session, epoch, filters: subscribe_filters(), routed_after: None },
         publish.clone(),
         publish,
         publish_once,
@@ -427,7 +427,12 @@ fn partition_with_wills() -> Partition {
         Command::PublishWill { will: WillId(1), targets: vec![target] },
         closed(1),
         Command::SentAway { session, epoch },
-        Command::Subscribe { session: SessionId(3), epoch: Epoch(3), filters: vec![everything] },
+        Command::Subscribe {
+            session: SessionId(3),
+            epoch: Epoch(3),
+            filters: vec![everything],
+            routed_after: None,
+        },
         Command::DeferLive { session: SessionId(3), epoch: Epoch(3), defer: true },
         Command::Publish { message: live, store_retained: false, fan_out: true },
     ];
@@ -486,7 +491,7 @@ fn sharing_partition() -> Partition {
     };
     let commands = vec![
         connect,
-        Command::Subscribe { session, epoch, filters: vec![wanted.clone()] },
+        Command::Subscribe { session, epoch, filters: vec![wanted.clone()], routed_after: None },
         join(elsewhere, 2),
         join(here, 1),
         publish.clone(),
@@ -942,4 +947,20 @@ fn events_of_resources_are_written_and_restore() {
     partition.apply(LogIndex(1), &entry, &mut Vec::new());
     written.extend(records(partition.records().filter(|(key, _)| key[0] == 55)));
     check("events-3.hex", include_str!("golden/events-3.hex"), &written);
+}
+
+#[test]
+fn commands_of_early_routes_are_written_and_read_alike() {
+    let (session, epoch, routed_after) = (SessionId(1), Epoch(2), Some(StreamSeq(9)));
+    let commands = [
+        Command::Subscribe { session, epoch, filters: subscribe_filters(), routed_after },
+        Command::CheckRoute { filter: filter("a/#") },
+    ];
+    let written = commands.map(|command| {
+        let mut out = bytes::BytesMut::new();
+        command.encode(&mut out);
+        assert_eq!(Command::decode(&mut out.clone().freeze()), Ok(command));
+        hex(&out)
+    });
+    check("early-routes-3.hex", include_str!("golden/early-routes-3.hex"), &written);
 }

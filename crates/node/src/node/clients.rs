@@ -41,6 +41,8 @@ pub(super) enum Op {
     /// Publishes wait until this partition has retained their messages.
     AskOutbox(GroupId, Vec<super::once::Unstored>),
     Subscribe(Box<Subscribing>),
+    /// This node announces a route to that partition.
+    EarlyRoute(GroupId, TopicFilter),
     /// With what the node knows of the filters, when the partition knows only some of them.
     Unsubscribe(ConnId, PacketId, Option<Vec<bool>>),
     /// Filters of a SUBSCRIBE or UNSUBSCRIBE whose last ones come with the next command.
@@ -321,6 +323,7 @@ impl Node {
                 }
                 _ => self.lost_session(conn),
             },
+            Op::EarlyRoute(home, filter) => self.check_route(home, filter),
             Op::Part => self.connections.parts.keep(group, reply),
             Op::Subscribe(subscribing) => {
                 let reply = self.connections.parts.complete(group, reply);
@@ -575,9 +578,11 @@ impl Node {
             let known = self.connections.all.get(&conn).map(|connection| &connection.filters);
             filters.iter().map(|f| known.is_some_and(|known| known.contains_key(&f.filter))).collect()
         };
-        let needs: Vec<(StreamId, StreamSeq)> =
+        let mut needs: Vec<(StreamId, StreamSeq)> =
             filters.iter().map(|subscription| self.add_local_route(conn, subscription)).collect();
-        // The partition will announce routes too. If this node leads it or control, both reach control together, and share one entry.
+        let early = held.durable.then(|| self.announce_early(group, &filters)).flatten();
+        needs.extend(early.as_ref().map(|early| early.announcement));
+        // Otherwise the partition announces its routes. If this node leads it or control, both reach control together, and share one entry.
         if !held.durable || !(self.leads.contains(&CONTROL) || self.leads.contains(&group)) {
             self.send_routes();
         }
@@ -587,7 +592,9 @@ impl Node {
         if !replicated.is_empty() {
             let subscribing = Subscribing { conn, packet_id, filters, existed, needs };
             let bytes = |subscription: &SubscribeFilter| subscription.filter.as_str().len();
-            let command = |filters| Command::Subscribe { session: held.session, epoch: held.epoch, filters };
+            let (session, epoch, routed_after) =
+                (held.session, held.epoch, early.map(|early| early.routed_after));
+            let command = |filters| Command::Subscribe { session, epoch, filters, routed_after };
             self.push_in_parts(group, replicated, bytes, command, Op::Subscribe(Box::new(subscribing)));
             return;
         }

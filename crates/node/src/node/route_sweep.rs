@@ -2,17 +2,18 @@
 //!
 //! Owns: the walk over control's routes. Does not: announce routes; see `local_routes`.
 //! Invariants: a whole walk follows each change of membership. A live node withdraws its own routes, in order with its announcements;
-//! control's leader withdraws those of the other nodes that are not live.
+//! control's leader withdraws those of the other nodes that are not live; a partition withdraws an early route that a replica finds unused.
 //! Limits: `FILTERS_SWEPT_PER_TICK_MAX`. See: docs/decisions/0074-routes-end-in-steps.md.
 
 use quorate_codec::TopicFilter;
 use quorate_state::command::{Command, RouteTarget};
 use quorate_state::control::{NodeStatus, ROUTE_SWEEP_LEVEL};
-use quorate_state::{CONTROL, Control, NodeId};
+use quorate_state::{CONTROL, Control, GroupId, NodeId, StreamId};
 
 use super::Node;
 use super::clients::Op;
 use crate::action::Action;
+use crate::consensus::group::Group;
 use crate::limits::{CONTROL_ENTRY_BYTES_MAX, FILTERS_SWEPT_PER_TICK_MAX};
 
 #[derive(Default)]
@@ -52,7 +53,12 @@ impl Node {
             self.route_sweep.is_wanted = false;
         }
         for (filter, target) in stale {
-            self.push(CONTROL, &Command::RouteRemove { filter, target }, Op::Quiet);
+            match target {
+                RouteTarget::Partition(group) => self.check_route(group, filter),
+                RouteTarget::Node(_) | RouteTarget::NodeQos0(_) => {
+                    self.push(CONTROL, &Command::RouteRemove { filter, target }, Op::Quiet);
+                }
+            }
         }
     }
 
@@ -68,12 +74,14 @@ impl Node {
                 return (stale, Some(filter.clone()));
             }
             for &target in targets {
-                let is_stale = match target.node() {
-                    Some(node) if node == self.id => {
+                let is_stale = match target {
+                    RouteTarget::Partition(group) => self.seems_unused(control, group, filter),
+                    RouteTarget::Node(node) | RouteTarget::NodeQos0(node) if node == self.id => {
                         !self.connections.routes.of(filter.as_str()).contains_key(&(filter.clone(), target))
                     }
-                    Some(node) => self.leads.contains(&CONTROL) && !control.is_live(node),
-                    None => false,
+                    RouteTarget::Node(node) | RouteTarget::NodeQos0(node) => {
+                        self.leads.contains(&CONTROL) && !control.is_live(node)
+                    }
                 };
                 if is_stale {
                     bytes += filter.as_str().len();
@@ -82,5 +90,14 @@ impl Node {
             }
         }
         (stale, None)
+    }
+
+    /// Whether this node's replica of a partition has no use for its route. One that is behind control would suspect every new route.
+    fn seems_unused(&self, control: &Control, group: GroupId, filter: &TopicFilter) -> bool {
+        self.groups.get(&group).map(Group::machine).is_some_and(|replica| {
+            replica.partition().is_some_and(|partition| partition.is_route_unused(filter))
+                && replica.outbox_last(CONTROL) >= control.stream_applied(StreamId::Group(group))
+                && self.control_with_early_routes().is_some()
+        })
     }
 }

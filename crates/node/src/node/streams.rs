@@ -17,7 +17,7 @@ use super::clients::Op;
 use crate::action::{Action, Note};
 use crate::consensus::group::Group;
 use crate::peer::PeerMessage;
-use crate::stream::{NodeStream, Offer, Piece, Report, SEND_BYTES_MAX};
+use crate::stream::{NodeStream, Offer, OutboxStream, Piece, Report, SEND_BYTES_MAX};
 
 impl Node {
     /// This node's stream identity.
@@ -108,8 +108,16 @@ impl Node {
     pub(super) fn resume_outboxes(&mut self, id: GroupId) {
         let group = self.groups.get(&id).filter(|group| group.is_leading() && self.writes(id));
         for to in group.map(|group| group.machine().outbox_destinations()).unwrap_or_default() {
-            self.outboxes.entry((id, to)).or_default();
+            self.open_outbox(id, to);
         }
+    }
+
+    pub(super) fn open_outbox(&mut self, from: GroupId, to: GroupId) {
+        self.outboxes.entry((from, to)).or_insert_with(|| {
+            let mut outbox = OutboxStream::default();
+            outbox.step_to((to == CONTROL).then_some(StreamSeq(0)));
+            outbox
+        });
     }
 
     /// A group has begun or ended a reign, or a fill.
@@ -126,13 +134,12 @@ impl Node {
 
     /// A standby follows entries that depend on each other one commit after another, and so hardly gains on groups that exchange
     /// commands all the time. While it is behind, they do so once in a tick, and it follows each tick's worth together.
+    /// Outboxes to control always move in steps: what nobody waits for is worth one entry in a tick, not one for each SUBSCRIBE.
     pub(super) fn tick_outboxes(&mut self) {
         let is_in_steps = self.standby_is_behind();
         for ((from, to), outbox) in &mut self.outboxes {
-            let group = self.groups.get(from).filter(|_| is_in_steps);
-            let last = group.map(|group| group.machine().outbox_last(*to));
-            // Routes leave at once. That control has them is worth one entry in a tick, not one for each SUBSCRIBE.
-            outbox.step_to(last.or((*to == CONTROL).then_some(StreamSeq(u64::MAX))));
+            let group = self.groups.get(from).filter(|_| is_in_steps || *to == CONTROL);
+            outbox.step_to(group.map(|group| group.machine().outbox_last(*to)));
         }
     }
 

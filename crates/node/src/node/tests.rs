@@ -27,6 +27,7 @@ mod copies;
 mod definitions;
 mod disk;
 mod duty;
+mod early_routes;
 mod election;
 mod fresh_lease;
 mod listing;

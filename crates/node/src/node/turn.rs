@@ -141,9 +141,7 @@ impl Node {
             Effect::Close { owner, reason, .. } if leading => self.close_displaced(owner, reason),
             Effect::WillsDue if leading => self.wills_due = true,
             Effect::WillsSettled { client } => self.wills_settled(group, client),
-            Effect::Outbox { to } if leading && self.writes(group) => {
-                self.outboxes.entry((group, to)).or_default();
-            }
+            Effect::Outbox { to } if leading && self.writes(group) => self.open_outbox(group, to),
             Effect::HoldEnded if leading => {
                 // What was confirmed meanwhile was not forgotten.
                 self.outboxes

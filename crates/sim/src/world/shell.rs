@@ -391,8 +391,10 @@ impl World {
             PeerMessage::StreamReject { .. } => self.history.marks.hit(Mark::StreamRewound),
             PeerMessage::StreamAppend { commands, .. } => {
                 let last = commands.last().map(|last| Command::decode(&mut last.clone()));
-                if let Some(Ok(Command::Prefetch { .. })) = last {
-                    self.history.marks.hit(Mark::Prefetched);
+                match last {
+                    Some(Ok(Command::Prefetch { .. })) => self.history.marks.hit(Mark::Prefetched),
+                    Some(Ok(Command::CheckRoute { .. })) => self.history.marks.hit(Mark::RouteChecked),
+                    _ => {}
                 }
             }
             _ => {}

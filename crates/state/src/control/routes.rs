@@ -28,6 +28,12 @@ impl Control {
         rest.map(|(filter, targets)| (filter, &**targets))
     }
 
+    /// Whether a filter has this target.
+    #[must_use]
+    pub fn has_route(&self, filter: &TopicFilter, target: RouteTarget) -> bool {
+        self.routes.get(filter).is_some_and(|targets| targets.contains(&target))
+    }
+
     /// Whether a route leads to a node of the other site.
     fn is_guests(&self, target: RouteTarget) -> bool {
         self.is_guest && !matches!(target, RouteTarget::Partition(_))

@@ -3,7 +3,7 @@
 //! Owns: subscriptions in sessions, their place in the trie, telling control of the first and the last subscriber of
 //! a filter. Does not: wait for the cluster barrier or read retained messages; the node does.
 //! Invariants: see `subscription`. Limits: `PartitionConfig::subscriptions_per_session_max`.
-//! Spec: MQTT 5, 3.8.4 and 3.10.4.
+//! Spec: MQTT 5, 3.8.4 and 3.10.4. See: docs/decisions/0083-early-routes.md.
 
 use quorate_codec::{QoS, ReasonCode, TopicFilter};
 
@@ -19,9 +19,9 @@ impl Partition {
     pub(super) fn subscribe(
         &mut self,
         place: Place,
-        session: SessionId,
-        epoch: Epoch,
-        filters: Vec<SubscribeFilter>,
+        (session, epoch): (SessionId, Epoch),
+        filters: &[SubscribeFilter],
+        routed_after: Option<StreamSeq>,
         effects: &mut Vec<Effect>,
     ) {
         if !self.is_current(place, session, epoch, effects) {
@@ -38,8 +38,28 @@ impl Partition {
             return;
         }
         // [MQTT-3.8.4-5]: as if each filter had come alone.
-        let results = filters.iter().map(|filter| self.subscribe_one(session, filter, effects)).collect();
+        let mut results: Vec<_> =
+            filters.iter().map(|filter| self.subscribe_one(session, filter, effects)).collect();
+        // A later withdrawal, even one by this command, could reach control after the node's announcement and undo it.
+        if routed_after.is_some_and(|seq| !self.state.outboxes.may_withdraw_after(seq)) {
+            results.iter_mut().for_each(|result| result.route = None);
+        } else if let Some(last) = results.iter().filter_map(|result| result.route).max() {
+            self.state.outboxes.hurry(CONTROL, last);
+        }
         self.state.reply(place, Reply::Subscribed(results), effects);
+    }
+
+    /// Whether no session here needs a route for this filter. Share groups look after their own.
+    #[must_use]
+    pub fn is_route_unused(&self, filter: &TopicFilter) -> bool {
+        !filter.is_shared() && self.filters.get(filter.as_str()).is_none()
+    }
+
+    pub(super) fn check_route(&mut self, filter: TopicFilter) {
+        if self.is_route_unused(&filter) {
+            let target = RouteTarget::Partition(self.config.group);
+            self.state.post(CONTROL, &Command::RouteRemove { filter, target });
+        }
     }
 
     /// The result of a subscription that a flow has.
@@ -136,7 +156,7 @@ impl Partition {
         if subscribers.route == NO_ROUTE {
             let target = RouteTarget::Partition(self.config.group);
             subscribers.route =
-                self.state.post(CONTROL, &Command::RouteAdd { filter: filter.clone(), target });
+                self.state.post_unhurried(CONTROL, &Command::RouteAdd { filter: filter.clone(), target });
             self.dirty_routes.put(filter.clone(), existed);
         }
         subscribers.route

@@ -11,6 +11,7 @@ use crate::retained::RetainedLook;
 use crate::testing::*;
 
 mod deferred;
+mod early_routes;
 mod exactly_once;
 mod expire;
 mod explain;

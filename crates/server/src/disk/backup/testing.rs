@@ -233,7 +233,7 @@ impl OldCluster {
             options,
             identifier: None,
         });
-        let subscribe = Command::Subscribe { session, epoch, filters: filters.collect() };
+        let subscribe = Command::Subscribe { session, epoch, filters: filters.collect(), routed_after: None };
         self.command(home_partition(client, PARTITIONS), subscribe);
     }
 

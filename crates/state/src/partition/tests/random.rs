@@ -114,7 +114,8 @@ impl World {
             }
             18..30 => {
                 let filters = (0..=self.random.below(3)).map(|_| self.subscribe_filter()).collect();
-                Command::Subscribe { session, epoch, filters }
+                let routed_after = self.random.chance(50).then(|| StreamSeq(self.random.below(40)));
+                Command::Subscribe { session, epoch, filters, routed_after }
             }
             30..34 => {
                 let filters = vec![filter(FILTERS[self.random.below(8) as usize])];

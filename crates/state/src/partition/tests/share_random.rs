@@ -191,7 +191,8 @@ impl World {
         let Some(held) = self.clients[client].held else { return };
         let filters = vec![self.wanted(client, share)];
         self.clients[client].subscribed.insert(share);
-        let command = Command::Subscribe { session: held.session, epoch: held.epoch, filters };
+        let command =
+            Command::Subscribe { session: held.session, epoch: held.epoch, filters, routed_after: None };
         let effects = self.run(place(client), command);
         let [Reply::Subscribed(results)] = &replies(&effects)[..] else { panic!("{effects:?}") };
         self.send_join(client, held, share, results[0].version);
