@@ -318,6 +318,10 @@ impl Client {
     ) {
         self.begin_call(context, out, now);
         if self.must_withhold(&event, context, now) {
+            // The read does not wait for SUBACK, so live values from now on may be newer than what it finds.
+            if matches!(event, ClientEvent::Subscribed { retained: true, .. }) {
+                self.outgoing.expect_read(now);
+            }
             self.withheld.push_back((self.needed, event));
         } else {
             self.obey_node(event, out, now);

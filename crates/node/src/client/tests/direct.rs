@@ -377,6 +377,25 @@ fn stored_value_takes_its_place_among_the_live_ones_of_its_topic() {
 }
 
 #[test]
+fn stored_value_precedes_a_live_one_that_came_while_suback_waited_for_the_lease() {
+    let mut client = Harness::transient();
+    client.send(subscribe(1, &[("#", ONE)]));
+    client.lose_lease();
+    client.event(read_begins(1));
+    client.event(retained("t", "old"));
+    client.event(ClientEvent::RetainedEnded);
+    let message = Message { retain: true, ..message("t", ONE, "new") };
+    client.direct(DirectDelivery { message: Arc::new(DirectMessage::new(message)), ..delivery(ONE, "") });
+    client.regain_lease();
+    client.timeout();
+    let sent = client.received().into_iter().filter_map(|packet| match packet {
+        Packet::Publish(publish) => Some(publish),
+        _ => None,
+    });
+    assert_eq!(payloads(&sent.collect::<Vec<_>>()), ["old", "new"]);
+}
+
+#[test]
 fn later_subscription_defers_live_messages_from_its_suback_on() {
     let mut client = expecting();
     client.event(ClientEvent::RetainedEnded);
