@@ -1,4 +1,4 @@
-//! Retained messages that are routed, and not stored yet.
+//! Retained messages that are routed, and not stored or not handed over yet.
 //!
 //! Owns: a token for each, which travels with the message and is dropped with it, wherever that happens.
 //! Does not: wait; see `node/retained_flush`.
