@@ -40,6 +40,7 @@ use revocation::Revocation;
 use subscribe::Subscribing;
 use worker::Worker;
 
+mod acknowledgements;
 mod admission;
 mod authentication;
 mod claim;
@@ -692,7 +693,7 @@ impl Client {
     /// What every call ends with. Whatever was sent may have ended the connection: its end is obeyed before the call
     /// returns, so that the node hears of it.
     fn finish_call(&mut self, context: &Context<'_>, out: &mut ClientOutput, now: Duration) {
-        self.retry_at = Deadline::NEVER;
+        let planned = std::mem::take(&mut self.retry_at);
         if context.pressure == Pressure::None || self.rests_until.has_come(now) {
             self.rests_until = Deadline::NEVER;
         }
@@ -709,7 +710,7 @@ impl Client {
             return;
         }
         self.gate.wind(context.wall, now);
-        self.report_acknowledged(out);
+        let report_at = self.gather_acknowledged(planned, out, now);
         self.await_grant(context, out);
         // Prefetched messages may wait for as long as there is a backlog, and hold up no retained ones.
         let is_behind = self.is_transient() && self.outgoing.waits_for_output();
@@ -730,6 +731,7 @@ impl Client {
         } else if self.publishing.holds() {
             self.retry_at = Deadline::at(now + ROOM_RETRY_AFTER);
         }
+        self.retry_at = self.retry_at.min(report_at);
     }
 
     /// Asks to be woken by a grant if something waits for that alone. While a partition commits, the grant usually comes unnoticed.
@@ -743,21 +745,6 @@ impl Client {
         if let Some(needed) = awaited.filter(|needed| *needed > self.needed_told) {
             self.needed_told = needed;
             out.needs_lease = Some(needed);
-        }
-    }
-
-    fn report_acknowledged(&mut self, out: &mut ClientOutput) {
-        if !self.received.is_empty() {
-            let packet_ids = self.received.take_all();
-            out.requests.push(ClientRequest::Received { packet_ids });
-        }
-        if !self.acknowledged.is_empty() {
-            let packet_ids = self.acknowledged.take_all();
-            out.requests.push(ClientRequest::Acknowledged { packet_ids });
-        }
-        if !self.declined.is_empty() {
-            let packet_ids = self.declined.take_all();
-            out.requests.push(ClientRequest::Declined { packet_ids });
         }
     }
 

@@ -45,6 +45,11 @@ impl Outgoing {
         !self.queue.is_empty() || !self.waiting.is_empty()
     }
 
+    /// Messages of the partition that are yet to be sent.
+    pub(super) fn prefetched(&self) -> usize {
+        self.waiting.len()
+    }
+
     /// Whether half of what a transient session may have queued is queued.
     pub(super) fn is_half_full(&self, config: &ClientConfig) -> bool {
         self.queue.len() * 2 >= config.direct_queue_messages_max

@@ -30,6 +30,9 @@ pub const PUBLISHES_PENDING_MAX: usize = 65_535;
 /// milliseconds; in a failover a client that wants to know waits for them itself.
 pub const LEFT_WAIT_MAX: Duration = Duration::from_secs(1);
 
+/// How long a connection holds acknowledgements while it still has prefetched messages to send.
+pub const ACKNOWLEDGEMENTS_WAIT_MAX: Duration = Duration::from_millis(10);
+
 /// How soon a connection looks again whether the lease is back or a slow client has read, when nothing else wakes it.
 pub const RETRY_AFTER: Duration = Duration::from_millis(50);
 

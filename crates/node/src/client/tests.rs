@@ -20,6 +20,7 @@ use crate::peer::PeerMessage;
 use crate::routing::retained_partition;
 
 mod access;
+mod acknowledgements;
 mod direct;
 mod exactly_once;
 mod lease;
