@@ -19,6 +19,9 @@ pub const BEAT: Duration = Duration::from_millis(100);
 /// A node that has only beaten for so long is at rest: it wakes once for each beat, and not for each tick.
 pub const REST_AFTER: Duration = Duration::from_secs(1);
 
+/// How often a node at rest reviews placement, disks, wills and checkpoints. A busy one does so in each tick.
+pub const REST_REVIEW_EVERY: Duration = Duration::from_secs(1);
+
 /// How much longer a node at rest waits for control's heartbeat before it beats by itself.
 pub const REST_SLACK: Duration = Duration::from_millis(10);
 

@@ -459,15 +459,14 @@ impl Node {
 
     fn tick(&mut self, now: Duration) {
         self.ticks += 1;
+        let heartbeat = self.beat.tick(now);
         let misses_leader = |group: &Group| !group.is_leading() && group.misses_heartbeat();
-        if self.ticks.is_multiple_of(limits::ELECTION_TICKS) || self.groups.values().any(misses_leader) {
+        let heirs_are_due = self.rests_until().is_none() && self.ticks.is_multiple_of(limits::ELECTION_TICKS);
+        if heirs_are_due || self.groups.values().any(misses_leader) {
             self.note_heirs();
         }
-        let heartbeat = self.beat.tick(now);
-        for group in self.groups.values_mut() {
-            group.tick(heartbeat, now);
-        }
-        self.tick_rest(now);
+        self.groups.tick(heartbeat, now);
+        let reviews = self.tick_rest(now);
         self.streams.values_mut().for_each(NodeStream::hurry);
         self.tick_local_routes(now);
         self.tick_route_sweep();
@@ -477,12 +476,21 @@ impl Node {
         self.tick_releases();
         self.tick_flows();
         self.tick_identified();
-        self.route_wills(now);
         self.tick_wills(now);
+        self.tick_site(now);
+        if reviews {
+            self.review_groups(now);
+        }
+    }
+
+    /// The chores that walk all groups. At rest they seldom find anything, because no state changes.
+    fn review_groups(&mut self, now: Duration) {
+        self.groups.wake_all();
+        self.count_identified();
+        self.route_wills(now);
         self.tick_placement(now);
         self.tick_disk(now);
         self.tick_times(now);
-        self.tick_site(now);
         self.tick_outboxes();
         self.tick_checkpoints();
     }

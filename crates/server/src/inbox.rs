@@ -13,7 +13,6 @@ pub mod question;
 
 use std::future::poll_fn;
 use std::task::{Poll, Waker};
-use std::time::Instant;
 
 use parking_lot::{Mutex, MutexGuard};
 use quorate_node::Event;
@@ -44,8 +43,6 @@ pub enum Haste {
 pub enum Heed {
     /// All, as soon as one has at least this haste.
     From(Haste),
-    /// As `From(Urgent)` until this moment, and then all. The worker's timer can be 2 ms late, so a request need not wait for it.
-    UrgentUntil(Instant),
     /// None: the node is congested.
     None,
 }
@@ -140,7 +137,6 @@ impl<Q> Queue<Q> {
     fn has_requests(&self, heed: Heed) -> bool {
         self.haste.is_some_and(|haste| match heed {
             Heed::From(least) => haste >= least,
-            Heed::UrgentUntil(end) => haste == Haste::Urgent || Instant::now() >= end,
             Heed::None => false,
         })
     }
@@ -372,17 +368,6 @@ mod tests {
             inbox.take(&mut batch, heed);
             assert!(batch.clients.iter().map(|(conn, _)| conn.0).eq(0..=count), "{least:?}");
             assert!(!inbox.has_work(Heed::ALL));
-        }
-    }
-
-    #[tokio::test]
-    async fn patient_request_waits_for_the_end_of_the_period_or_for_an_urgent_one() {
-        let inbox = Inbox::<()>::default();
-        let periods =
-            [0, 3600].map(|seconds| Heed::UrgentUntil(Instant::now() + Duration::from_secs(seconds)));
-        for (haste, expected) in [(Haste::Patient, [true, false]), (Haste::Urgent, [true, true])] {
-            inbox.post_requests(ConnId(1), &mut vec![closed()], haste).await;
-            assert_eq!(periods.map(|heed| inbox.has_work(heed)), expected);
         }
     }
 

@@ -107,6 +107,9 @@ pub const PEER_KEEP_ALIVE: Duration = Duration::from_secs(1);
 /// A link on which nothing came for this long is dropped: several keep-alive frames are missing.
 pub const PEER_IDLE_MAX: Duration = Duration::from_secs(6);
 
+/// How much sooner it may be dropped.
+pub const PEER_IDLE_SLACK: Duration = Duration::from_millis(250);
+
 /// Bytes that a client connection reads at once, through a buffer of its thread.
 pub const CLIENT_READ_BYTES: usize = 64 * 1024;
 
@@ -399,7 +402,7 @@ pub const ADMISSION_LOOK_EVERY: Duration = Duration::from_millis(100);
 pub const ADMISSION_LOOK_FIRST: Duration = Duration::from_millis(5);
 
 /// How often it looks while it takes them. It also looks when its lease ends.
-pub const ADMISSION_LOOK_SELDOM: Duration = Duration::from_millis(250);
+pub const ADMISSION_LOOK_SELDOM: Duration = Duration::from_millis(500);
 
 /// A node that has started and has had a lease for so long takes clients although it is not ready: a group without a majority is to
 /// keep only its own clients away.

@@ -2,6 +2,7 @@
 //!
 //! Owns: the `Node`, the routes, the lease and the mailboxes. Does not: wait for a socket or a file.
 
+mod alarm;
 pub mod client_settings;
 pub mod drain;
 pub mod event_loop;

@@ -1,11 +1,13 @@
 //! The replicas of a node, and which of them a turn must visit.
 //!
 //! Invariants: borrowing a group mutably wakes it, so no change can be missed. It stays awake until a turn leaves it with nothing to do. What
-//! only time brings about waits for the next tick, which wakes all. See: docs/decisions/0071-the-worker-reads-its-links.md.
+//! only time brings about waits for the next tick. See: docs/decisions/0071-the-worker-reads-its-links.md.
+
+use core::time::Duration;
 
 use quorate_state::GroupId;
 
-use crate::consensus::group::Group;
+use crate::consensus::group::{Group, Heartbeat};
 
 /// Groups in the order of their identifiers.
 #[derive(Default)]
@@ -83,6 +85,14 @@ impl Groups {
     /// The same, to do it.
     pub fn awake_mut(&mut self) -> impl Iterator<Item = &mut Group> {
         self.0.iter_mut().filter(|slot| slot.is_awake).map(Slot::wake)
+    }
+
+    /// Ticks all replicas, and wakes those to which that gives work.
+    pub fn tick(&mut self, heartbeat: Heartbeat, now: Duration) {
+        for Slot { is_awake, group, .. } in &mut self.0 {
+            group.tick(heartbeat, now);
+            *is_awake = *is_awake || group.has_work() || (group.is_leading() && group.has_proposals(now));
+        }
     }
 
     /// Something has changed that concerns every group.

@@ -2,7 +2,7 @@
 //!
 //! Owns: the beat; whether the node is at rest. Does not: sleep, or count ticks; the shell does.
 //! Invariants: rest ends long before an election or the end of a lease is due, so neither is late.
-//! Limits: `REST_AFTER`, `REST_SLACK`. See: docs/decisions/0077-idle-nodes-wake-together.md.
+//! Limits: `REST_AFTER`, `REST_REVIEW_EVERY`, `REST_SLACK`. See: docs/decisions/0077-idle-nodes-wake-together.md.
 
 use core::time::Duration;
 
@@ -11,7 +11,7 @@ use quorate_state::CONTROL;
 use super::Node;
 use crate::consensus::group::{Group, Heartbeat};
 use crate::event::Event;
-use crate::limits::{BEAT, LEASE, REST_AFTER, REST_SLACK, TICK};
+use crate::limits::{BEAT, LEASE, REST_AFTER, REST_REVIEW_EVERY, REST_SLACK, TICK};
 use crate::stream::NodeStream;
 
 #[derive(Debug)]
@@ -21,11 +21,13 @@ pub(super) struct Beat {
     was_full: bool,
     /// When the node last had anything to do but beat.
     stirred_at: Duration,
+    /// When a tick last reviewed all groups.
+    reviewed_at: Duration,
 }
 
 impl Beat {
     pub(super) fn new(now: Duration) -> Beat {
-        Beat { at: now, was_full: true, stirred_at: now }
+        Beat { at: now, was_full: true, stirred_at: now, reviewed_at: now }
     }
 
     /// The heartbeats of a tick. They go by the time, because the ticks of a node at rest come together.
@@ -40,8 +42,13 @@ impl Beat {
     /// A peer's message that is more than a heartbeat is answered at once, or leads to a write, which is an event of its own.
     pub(super) fn note(&mut self, event: &Event, now: Duration) {
         if !matches!(event, Event::Tick | Event::WallClock(_) | Event::Peer(..)) {
-            self.stirred_at = now;
+            self.stir(now);
         }
+    }
+
+    /// Ends the rest.
+    pub(super) fn stir(&mut self, now: Duration) {
+        self.stirred_at = now;
     }
 }
 
@@ -53,15 +60,20 @@ impl Node {
         (self.now >= self.beat.stirred_at + REST_AFTER).then(|| self.beat.at + BEAT + slack)
     }
 
-    /// Ends the rest if something is overdue.
-    pub(super) fn tick_rest(&mut self, now: Duration) {
+    /// Ends the rest if something is overdue. Returns whether this tick reviews all groups.
+    pub(super) fn tick_rest(&mut self, now: Duration) -> bool {
         let is_calm = self.config.site.is_none()
             && self.lease.holds(now + LEASE / 2)
             && !self.lease_table.as_ref().is_some_and(|table| table.is_one_ending(now))
             && self.groups.values().all(Group::is_calm)
             && !self.streams.values().any(NodeStream::holds_commands);
         if !is_calm {
-            self.beat.stirred_at = now;
+            self.beat.stir(now);
         }
+        let reviews = self.rests_until().is_none() || now >= self.beat.reviewed_at + REST_REVIEW_EVERY;
+        if reviews {
+            self.beat.reviewed_at = now;
+        }
+        reviews
     }
 }

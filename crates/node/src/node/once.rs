@@ -94,13 +94,16 @@ impl Node {
         }
     }
 
-    pub(super) fn tick_identified(&mut self) {
+    pub(super) fn count_identified(&mut self) {
         let counts = self
             .groups
             .values()
             .filter_map(|group| Some((group.id(), group.machine().partition()?.counts().once_identifiers)));
         self.identified.held = counts.filter(|(_, count)| *count > 0).collect();
         self.identified.total = self.identified.held.values().sum();
+    }
+
+    pub(super) fn tick_identified(&mut self) {
         for ((group, to), waiting) in std::mem::take(&mut self.identified.unstored) {
             self.push(group, &Command::AskOutbox { to }, Op::AskOutbox(to, waiting));
         }

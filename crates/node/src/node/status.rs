@@ -153,13 +153,13 @@ impl Node {
         let leaderless: Vec<String> = self
             .groups
             .values()
-            .filter(|group| self.counts_here(group) && group.leader().is_none())
+            .filter(|group| group.leader().is_none() && self.counts_here(group))
             .map(|group| group.id().to_string())
             .collect();
         let behind: Vec<String> = self
             .groups
             .values()
-            .filter(|group| self.counts_here(group) && group.is_behind(now))
+            .filter(|group| group.is_behind(now) && self.counts_here(group))
             .map(|group| group.id().to_string())
             .collect();
         let has_left = self.control().is_some_and(|control| control.has_left(self.id));
@@ -298,7 +298,7 @@ impl Node {
         };
         (0..=control.config().partitions)
             .map(GroupId)
-            .filter(|group| placed_here(group) && !votes(group))
+            .filter(|group| !votes(group) && placed_here(group))
             .collect()
     }
 }

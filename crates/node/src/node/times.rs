@@ -13,7 +13,7 @@ use quorate_state::{GroupId, NodeId};
 use super::Node;
 use crate::consensus::group::Group;
 use crate::consensus::time::{ToldTime, WallTime};
-use crate::limits::{TIMES_TOLD_EVERY, TIMES_TOLD_MAX};
+use crate::limits::{ORIGIN_STEP_MS, TIMES_TOLD_EVERY, TIMES_TOLD_MAX};
 use crate::peer::PeerMessage;
 
 /// This node's wall clock, as last read.
@@ -37,6 +37,11 @@ impl WallClock {
 impl Node {
     /// The shell has read the wall clock. Peers whose links came up before the first reading have been told nothing yet.
     pub(super) fn wall_clock_read(&mut self, wall: WallTime) {
+        // Each group must note at once that the clock was set.
+        if self.wall_clock.now(self.now).is_some_and(|expected| expected.0.abs_diff(wall.0) >= ORIGIN_STEP_MS)
+        {
+            self.beat.stir(self.now);
+        }
         if self.wall_clock.read.replace((wall, self.now)).is_none() {
             self.peers_up.clone().into_iter().for_each(|peer| self.tell_times(peer));
         }

@@ -123,6 +123,7 @@ impl Node {
         applied.sort_unstable();
         applied.dedup();
         for group in &applied {
+            self.beat.stir(now);
             self.wake_outboxes(*group);
             self.tell_applied(*group);
             self.site_applied(*group);

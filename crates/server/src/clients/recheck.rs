@@ -12,6 +12,7 @@ use tokio::time::sleep;
 
 use crate::clients::context::ClientContext;
 use crate::limits::{RECHECK_PAUSE_EACH, REFUSALS_TOLD_EVERY};
+use crate::process::clock::until_beat;
 use crate::status::events::NodeEvent;
 
 /// Runs until the node stops.
@@ -70,7 +71,7 @@ async fn report(shared: &ClientContext) {
     let access = &shared.access;
     let mut changed = access.changed.subscribe();
     loop {
-        sleep(REFUSALS_TOLD_EVERY).await;
+        sleep(until_beat(REFUSALS_TOLD_EVERY)).await;
         access.refusals.tell();
         for flapping in shared.diagnostics.disconnects.flapping(shared.clock.now()) {
             let (client_id, ends) = (flapping.client_id.as_str(), flapping.ends);

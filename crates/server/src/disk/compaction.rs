@@ -20,6 +20,7 @@ use crate::disk::disk_full::DiskReserve;
 use crate::disk::log_writer::{LogJob, Shortening};
 use crate::inbox::Inbox;
 use crate::inbox::question::{LiveIndex, Question, ask};
+use crate::process::clock::until_beat;
 use crate::process::exit::{ExitCode, chain, stop_now};
 use crate::status::metrics::Metrics;
 
@@ -79,11 +80,13 @@ impl Compaction {
         let mut waiting_since: Option<Instant> = None;
         let mut swept = Instant::now();
         let mut last_went: Option<Instant> = None;
+        let mut written_before = None;
         loop {
-            let went = match self.look(&mut waiting_since) {
-                Ok(went) => went,
-                Err(Ended) => return,
-            };
+            // A log that was short enough stays so until it is written, and its thread can sleep.
+            let written = self.metrics.log_bytes.value();
+            let is_short = written_before.replace(written) == Some(written)
+                && self.metrics.log_size.value() <= self.log_bytes_target;
+            let Ok(went) = (if is_short { Ok(false) } else { self.look(&mut waiting_since) }) else { return };
             if swept.elapsed() >= SWEEP_EVERY && self.bodies.file_count() > 0 {
                 self.sweep();
                 swept = Instant::now();
@@ -94,7 +97,7 @@ impl Compaction {
             } else if last_went.is_some_and(|at| at.elapsed() < LOOK_SOON_FOR) {
                 LOOK_SOON
             } else {
-                LOOK_EVERY
+                until_beat(LOOK_EVERY)
             };
             match stop.recv_timeout(pause) {
                 Err(RecvTimeoutError::Timeout) => (),

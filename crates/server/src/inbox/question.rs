@@ -4,14 +4,14 @@
 //! is answered in vain.
 
 use std::cell::RefCell;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
 
 use quorate_codec::TopicFilter;
 use quorate_node::node::{Clause, Node, NodeStatus, SessionView};
-use quorate_state::{ConnId, GroupId, Incarnation, LogIndex, ShareInfo};
+use quorate_state::{ConnId, GroupId, Incarnation, LogIndex, NodeId, ShareInfo};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
@@ -27,6 +27,8 @@ pub enum Question {
     Status(oneshot::Sender<NodeStatus>),
     /// Whether the node may take traffic.
     Readiness(oneshot::Sender<Vec<Clause>>),
+    /// The same, with the names of all nodes.
+    Sample(oneshot::Sender<(Vec<Clause>, BTreeMap<NodeId, String>)>),
     /// Share groups of the partitions here, in the order of their filters.
     Shares {
         /// Those after this one.

@@ -1,5 +1,5 @@
 //! Time of this process: monotonic, from its start. The pure crates get it as a `Duration`. And the wall clock, which counts for nothing but
-//! a time in which the whole cluster was off, and the phase in which publishes gather.
+//! a time in which the whole cluster was off, and the phase of periodic work.
 //!
 //! Owns: the start.
 
@@ -37,10 +37,12 @@ impl Clock {
     }
 }
 
-/// Time until the next multiple of `period`. Tasks that look at something regularly wait this long, and so wake an idle process together.
+/// Time until the next multiple of `period`. Whatever looks at something regularly waits this long, so an idle process wakes once for all.
+/// The phase is that of the wall clock at the start, so the keep-alive frames of peers arrive then too.
 pub fn until_beat(period: Duration) -> Duration {
-    static ORIGIN: LazyLock<Clock> = LazyLock::new(Clock::start);
-    until_multiple(ORIGIN.now(), period)
+    static ORIGIN: LazyLock<(Clock, Duration)> = LazyLock::new(|| (Clock::start(), since_epoch()));
+    let (clock, phase) = *ORIGIN;
+    until_multiple(phase + clock.now(), period)
 }
 
 /// From `time` to the next multiple of `period`.

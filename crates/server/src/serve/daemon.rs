@@ -379,7 +379,7 @@ fn start_watches(
 ) -> Vec<Task<()>> {
     let Booted { folder, founding, reserve, .. } = booted;
     let path = config.node.data_dir.clone();
-    let folder_watch = FolderWatch { path, disk: folder.disk.clone(), lock: folder.lock.clone() };
+    let folder_watch = FolderWatch { path, lock: folder.lock.clone() };
     let cluster = (founding.settings().cluster().to_owned(), founding.cluster_id());
     vec![
         runtime.spawn(sys_topics::run(context.clone(), config.sys.interval)),

@@ -50,6 +50,7 @@ impl Threads {
         storage: Storage,
         runtime: &Handle,
     ) -> Result<Threads, StartError> {
+        let waiter = Waiter::new(booted.network.worker_runtime.clone()).map_err(StartError::Thread)?;
         let (log_sender, log_jobs) = sync_channel(LOG_BATCHES_MAX);
         let (shortenings, shortenings_asked) = sync_channel(1);
         let checkpoints = checkpoint_writer(booted, wiring, &storage, log_sender.clone(), runtime);
@@ -80,7 +81,6 @@ impl Threads {
             memory::watch(&resources.memory, &metrics, clock, stop)
         })?;
         let worker = Worker::new(node, wiring.worker(), log.0.clone(), checkpoint_writer.0.clone());
-        let waiter = Waiter::new(booted.network.worker_runtime.clone());
         let worker = spawn("worker", move || worker.run(waiter))?;
         Ok(Threads { worker, log, checkpoint_writer, compaction, memory })
     }

@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_node::node::NodeStatus;
 use quorate_state::NodeId;
 
 use crate::limits::{HEARD_NODES_MAX, SAMPLES_MAX};
@@ -112,11 +111,8 @@ impl History {
     }
 
     /// Replaces the names of the nodes.
-    pub fn learn_names(&self, status: &NodeStatus) {
-        let named = |(record, _): &(quorate_state::command::NodeRecord, _)| {
-            (record.id, record.name.as_str().to_owned())
-        };
-        self.0.lock().names = status.nodes.iter().map(named).collect();
+    pub fn learn_names(&self, names: BTreeMap<NodeId, String>) {
+        self.0.lock().names = names;
     }
 }
 

@@ -6,8 +6,10 @@
 //! be found out is no trouble.
 //! Limits: `MEMORY_HIGH_PERCENT`, `MEMORY_FULL_PERCENT`, `MEMORY_MARGIN_PERCENT`, `MEMORY_LOOK_EVERY`.
 
-use std::fs;
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -102,7 +104,12 @@ impl Memory {
 
 /// Memory of this process that is in the machine's.
 pub fn resident_bytes() -> Option<u64> {
-    Some(kilobytes(Path::new("/proc/self/status"), "VmRSS:")?.saturating_mul(1024))
+    // Kept open: this is read up to twenty times a second, and also when no descriptor is left.
+    static STATM: LazyLock<Option<File>> = LazyLock::new(|| File::open("/proc/self/statm").ok());
+    let mut line = [0; 64];
+    let length = STATM.as_ref()?.read_at(&mut line, 0).ok()?;
+    let pages: u64 = str::from_utf8(line.get(..length)?).ok()?.split(' ').nth(1)?.parse().ok()?;
+    Some(pages.saturating_mul(rustix::param::page_size() as u64))
 }
 
 /// What version 1 of control groups shows for no limit begins about here: all that a number of pages can say.

@@ -6,11 +6,9 @@
 //! Invariants: a folder that cannot be looked at is taken to be there; what is wrong with a disk shows when it is written.
 //! See: docs/operations/failure-behaviour.md.
 
-use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use quorate_storage::Disk;
 use quorate_storage::identity::DirectoryLock;
 
 use crate::disk::data_dir::{BODIES, CHECKPOINTS, LOG};
@@ -21,10 +19,8 @@ use crate::process::exit::{ExitCode, WAS_REMOVED, stop_now};
 /// The data folder of a running node.
 #[derive(Clone)]
 pub struct FolderWatch {
-    /// Where it is, for messages.
+    /// Where it is.
     pub path: PathBuf,
-    /// Its files.
-    pub disk: Arc<dyn Disk>,
     /// Taken when the node started.
     pub lock: Arc<DirectoryLock>,
 }
@@ -35,9 +31,8 @@ impl FolderWatch {
         if !self.lock.is_in_place().unwrap_or(true) {
             return Some("the data folder".to_owned());
         }
-        let is_gone = |error: io::Error| error.kind() == io::ErrorKind::NotFound;
-        let lost =
-            [LOG, BODIES, CHECKPOINTS].into_iter().find(|part| self.disk.list(part).is_err_and(is_gone))?;
+        let is_gone = |part: &&str| matches!(self.path.join(part).try_exists(), Ok(false));
+        let lost = [LOG, BODIES, CHECKPOINTS].into_iter().find(is_gone)?;
         Some(format!("the folder {lost} in the data folder"))
     }
 }
@@ -65,7 +60,7 @@ mod tests {
     use std::path::Path;
 
     use quorate_storage::disk::os::OsDisk;
-    use quorate_storage::identity;
+    use quorate_storage::{Disk, identity};
 
     use super::*;
     use crate::testing::TestFolder;
@@ -76,7 +71,7 @@ mod tests {
             disk.create_directory(part).unwrap();
         }
         let lock = Arc::new(identity::lock(&disk).unwrap());
-        FolderWatch { path: folder.to_owned(), disk: Arc::new(disk), lock }
+        FolderWatch { path: folder.to_owned(), lock }
     }
 
     #[test]

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use quorate_node::client::Pressure;
 
-use crate::limits::MEMORY_CALM;
-use crate::process::clock::Clock;
+use crate::limits::{MEMORY_CALM, MEMORY_LOOK_SELDOM};
+use crate::process::clock::{Clock, until_beat};
 use crate::status::memory::{Memory, number_of, resident_bytes};
 use crate::status::metrics::Metrics;
 
@@ -26,7 +26,7 @@ pub fn watch(memory: &Memory, metrics: &Metrics, clock: Clock, stop: &Receiver<(
                 tell(memory, pressure);
             }
         }
-        match stop.recv_timeout(memory.next_look()) {
+        match stop.recv_timeout(memory.next_look().min(until_beat(MEMORY_LOOK_SELDOM))) {
             Err(RecvTimeoutError::Timeout) => (),
             Ok(()) | Err(RecvTimeoutError::Disconnected) => return,
         }

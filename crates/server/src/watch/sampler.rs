@@ -42,16 +42,18 @@ pub async fn run(context: Arc<WatchContext>, log: Arc<LogLevel>) {
     context.diagnostics.events.note(&NodeEvent::Started);
     let mut before = Before::default();
     loop {
-        if let Some(status) = ask_own(&context.inbox, Question::Status).await {
-            context.diagnostics.history.learn_names(&status);
+        let history = &context.diagnostics.history;
+        let (clauses, names) = ask_own(&context.inbox, Question::Sample).await.unzip();
+        if let Some(names) = names {
+            history.learn_names(names);
         }
-        let readiness = context.health.judge(ask_own(&context.inbox, Question::Readiness).await);
+        let readiness = context.health.judge(clauses);
         let now = context.clock.now();
         if let Some(filter) = log.look(now) {
             tracing::info!(filter, "previous log filter restored");
             context.diagnostics.events.note(&NodeEvent::LogLevelChanged(filter));
         }
-        context.diagnostics.history.remember(Sample::at(&context.metrics, now));
+        history.remember(Sample::at(&context.metrics, now));
         context.router.send_marks(None);
         context.diagnostics.client_log.look(now);
         tell_contests(&context, now).await;

@@ -210,7 +210,7 @@ impl Worker {
     fn heed(&self, least: Haste, now: Duration) -> Heed {
         match self.gathering.holds_until(now) {
             _ if self.node.congested() => Heed::None,
-            Some(end) => Heed::UrgentUntil(self.context.clock.instant(end)),
+            Some(_) => Heed::From(Haste::Urgent),
             None => Heed::From(least),
         }
     }
@@ -507,6 +507,10 @@ impl Worker {
             }
             Question::Shares { after, max, answer } => {
                 drop(answer.send(self.node.shares(after.as_ref(), max)));
+            }
+            Question::Sample(answer) => {
+                let names = self.node.names().map(|(id, name)| (id, name.as_str().to_owned())).collect();
+                drop(answer.send((self.node.readiness(now), names)));
             }
             Question::Readiness(answer) => drop(answer.send(self.node.readiness(now))),
         }

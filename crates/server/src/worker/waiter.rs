@@ -4,15 +4,15 @@
 //! Invariants: a busy worker reads the links before each turn. See: docs/decisions/0071-the-worker-reads-its-links.md.
 
 use std::io;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Instant;
 
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::yield_now;
-use tokio::time::{Sleep, sleep_until};
 
 use crate::inbox::{Heed, Inbox};
+use crate::process::exit::{ExitCode, stop_now};
+use crate::worker::alarm::Alarm;
 
 /// Makes the worker's runtime. It exists before the worker, for the links that come up during recovery.
 pub fn runtime() -> io::Result<Arc<Runtime>> {
@@ -21,15 +21,15 @@ pub fn runtime() -> io::Result<Arc<Runtime>> {
 
 /// The runtime, with the timer of the next tick.
 pub struct Waiter {
-    timer: Pin<Box<Sleep>>,
+    alarm: Alarm,
     runtime: Arc<Runtime>,
 }
 
 impl Waiter {
     /// Waits on this runtime.
-    pub fn new(runtime: Arc<Runtime>) -> Self {
+    pub fn new(runtime: Arc<Runtime>) -> io::Result<Self> {
         let _entered = runtime.enter();
-        Waiter { timer: Box::pin(sleep_until(Instant::now().into())), runtime: runtime.clone() }
+        Ok(Waiter { alarm: Alarm::new()?, runtime: runtime.clone() })
     }
 
     /// Waits until the inbox has work, or until `deadline`.
@@ -37,18 +37,16 @@ impl Waiter {
         if inbox.has_work(heed) || Instant::now() >= deadline {
             return self.read_links();
         }
-        if self.timer.deadline() != deadline.into() {
-            // A timer that is merely reset to a later time still wakes the thread at the earlier one.
-            let _entered = self.runtime.enter();
-            self.timer.set(sleep_until(deadline.into()));
-        }
-        self.runtime.block_on(async {
+        let waited = self.runtime.block_on(async {
             tokio::select! {
                 biased;
-                () = inbox.arrival(heed) => (),
-                () = &mut self.timer => (),
+                () = inbox.arrival(heed) => Ok(()),
+                rung = self.alarm.until(deadline) => rung,
             }
         });
+        if let Err(error) = waited {
+            stop_now(ExitCode::Internal, &format!("set the worker's timer: {error}"));
+        }
     }
 
     fn read_links(&self) {
@@ -86,7 +84,7 @@ mod tests {
                 posts_to.post_link(Event::Tick);
             }
         });
-        let (mut waiter, never) = (Waiter::new(runtime), Duration::from_secs(60));
+        let (mut waiter, never) = (Waiter::new(runtime).unwrap(), Duration::from_secs(60));
         for (reports, wait) in [(0, never), (1, never), (0, Duration::ZERO), (0, never)] {
             (0..reports).for_each(|_| inbox.report(Event::Tick));
             peer.write_all(&[0]).unwrap();

@@ -64,6 +64,7 @@ impl Group {
 
     /// Everything Raft has ready: records to write, messages to send, entries to apply.
     pub fn collect(&mut self, now: Duration, wall: Option<WallTime>, turn: &mut Turn) {
+        self.send_without_ready(turn);
         while self.has_work()
             && let Some(bytes) = self.bytes_to_apply(turn.copies_left)
         {
@@ -75,10 +76,10 @@ impl Group {
                     self.rounds.push_back((u64::from_le_bytes(round), read.index));
                 }
             }
-            let snapshot = ready.snapshot().clone();
+            let snapshot = Some(ready.snapshot()).filter(|snapshot| !snapshot.is_empty()).cloned();
             let committed_before = self.raw.store().hard_state().commit;
-            if !snapshot.is_empty() {
-                self.raw.mut_store().restore(&snapshot);
+            if let Some(snapshot) = &snapshot {
+                self.raw.mut_store().restore(snapshot);
                 self.members = snapshot.get_metadata().get_conf_state().clone();
                 self.forget_shown();
                 self.checkpoint_underway = None;
@@ -86,10 +87,10 @@ impl Group {
             let committed = ready.take_committed_entries();
             // Until the snapshot is installed, a restart finds the log before it: an entry there that was never committed must not count
             // as committed because the snapshot goes further.
-            let commit_max = if snapshot.is_empty() { u64::MAX } else { committed_before };
+            let commit_max = if snapshot.is_none() { u64::MAX } else { committed_before };
             let settled = self.write(&mut ready, commit_max, turn);
             let number = ready.number();
-            if !snapshot.is_empty() {
+            if let Some(snapshot) = &snapshot {
                 let metadata = snapshot.get_metadata();
                 self.installing = true;
                 turn.installs.push((self.id, Position { index: metadata.index, term: metadata.term }));
@@ -112,6 +113,18 @@ impl Group {
             turn.records.push(LogRecord::ClockOrigin { group: self.id, origin });
             turn.sync |= at_once;
         }
+    }
+
+    /// Most readies hold only heartbeats or their answers. If all state is on disk, such messages need none.
+    fn send_without_ready(&mut self, turn: &mut Turn) {
+        if self.raw.raft.msgs.is_empty() || self.installing || self.waits_for_disk() {
+            return;
+        }
+        let mut messages = std::mem::take(&mut self.raw.raft.msgs);
+        if !self.raw.has_ready() {
+            turn.messages.extend(messages.drain(..).map(|message| (self.id, message)));
+        }
+        self.raw.raft.msgs = messages;
     }
 
     /// How much the next ready may bring to apply; Raft gives one entry at least. `None` if the ready must wait for another turn.

@@ -1,6 +1,7 @@
 //! Idle nodes that sleep as the daemon does.
 
 use super::*;
+use crate::consensus::time::WallTime;
 use crate::ticker::Ticker;
 
 const MS: Duration = Duration::from_millis(1);
@@ -96,5 +97,50 @@ fn silent_node_ends_the_rest_before_anything_is_due() {
         (0..450).for_each(|_| sleepers.advance());
         let survivors = sleepers.world.members.values().filter(|member| !member.down);
         assert_eq!(survivors.map(|member| member.node.leads.len()).sum::<usize>(), 5, "node {silent}");
+    }
+}
+
+#[test]
+fn session_expires_at_rest_within_a_beat() {
+    // Heartbeats and reviews wake the partition too, so the deadline must fall between them.
+    for offset_ms in [0, 50, 100, 150] {
+        let mut sleepers = Sleepers::new(MS * 7);
+        (0..offset_ms).for_each(|_| sleepers.advance());
+        sleepers.world.connect(2, 1, "device", SessionExpiry::After(3));
+        sleepers.world.request(2, 1, ClientRequest::Closed { expiry: None, normal: true });
+        let sessions = |sleepers: &Sleepers| {
+            let group = &sleepers.world.members[&NodeId(1)].node.groups[&home("device")];
+            group.machine().partition().unwrap().counts().sessions
+        };
+        (0..500).for_each(|_| sleepers.advance());
+        (1..=3).for_each(|node| sleepers.world.event(NodeId(node), Event::DiskLow(false)));
+        (501..3000).for_each(|_| sleepers.advance());
+        assert_eq!((sleepers.resting(), sessions(&sleepers)), (3, 1));
+        (0..125).for_each(|_| sleepers.advance());
+        assert_eq!(sessions(&sleepers), 0, "offset {offset_ms} ms");
+    }
+}
+
+#[test]
+fn node_at_rest_keeps_telling_that_its_disk_is_low() {
+    let mut sleepers = Sleepers::new(MS * 7);
+    let leads = |sleepers: &Sleepers| sleepers.world.members[&NodeId(2)].node.leads.len();
+    sleepers.world.event(NodeId(2), Event::DiskLow(true));
+    (0..3000).for_each(|_| sleepers.advance());
+    let elections = sleepers.world.led.len();
+    (0..8000).for_each(|_| sleepers.advance());
+    assert_eq!((sleepers.resting(), leads(&sleepers), sleepers.world.led.len()), (3, 0, elections));
+    sleepers.world.event(NodeId(2), Event::DiskLow(false));
+    (0..5000).for_each(|_| sleepers.advance());
+    assert!(leads(&sleepers) > 0, "the others hand its groups back");
+}
+
+#[test]
+fn wall_clock_that_is_set_ends_the_rest() {
+    let mut sleepers = Sleepers::new(MS * 7);
+    for (shown_ms, resting) in [(0, 3), (5, 3), (3_600_000, 2)] {
+        let node = &mut sleepers.world.members.get_mut(&NodeId(1)).unwrap().node;
+        node.step(Event::WallClock(WallTime(shown_ms)), sleepers.world.now);
+        assert_eq!(sleepers.resting(), resting, "at {shown_ms}");
     }
 }

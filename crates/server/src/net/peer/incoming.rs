@@ -6,13 +6,13 @@ use std::pin::Pin;
 
 use bytes::BytesMut;
 use tokio::io::{AsyncReadExt, ReadHalf};
-use tokio::time::Sleep;
+use tokio::time::{Instant, Sleep, sleep_until};
 use tokio_rustls::TlsStream;
 
 use super::error::PeerError;
 use super::lane::Lane;
 use super::socket::PeerSocket;
-use crate::limits::{FRAME_BYTES_MAX, PEER_IDLE_MAX, PEER_TURN_BYTES};
+use crate::limits::{FRAME_BYTES_MAX, PEER_IDLE_MAX, PEER_IDLE_SLACK, PEER_TURN_BYTES};
 use crate::net::frame::{self, Frame, FrameKind};
 
 /// The receiving half of a raft or routing link.
@@ -25,7 +25,6 @@ pub struct Incoming<'a> {
     drained: bool,
     /// Bytes read since the task last yielded.
     turn_bytes: usize,
-    /// Moved with each read, which costs less than a new timer.
     silence: Pin<Box<Sleep>>,
 }
 
@@ -40,6 +39,14 @@ impl<'a> Incoming<'a> {
         Incoming { lane, generation, reader, input, drained: false, turn_bytes: 0, silence }
     }
 
+    /// A timer that is merely reset to a later time still wakes the thread at the earlier one, and a new one costs too much for each read.
+    fn postpone_silence(&mut self) {
+        let deadline = Instant::now() + PEER_IDLE_MAX;
+        if self.silence.deadline() + PEER_IDLE_SLACK < deadline {
+            self.silence.set(sleep_until(deadline));
+        }
+    }
+
     /// Waits for the next message frames and returns them in order.
     ///
     /// # Errors
@@ -48,7 +55,7 @@ impl<'a> Incoming<'a> {
         loop {
             if self.drained {
                 frame::make_room(&mut self.input);
-                self.silence.as_mut().reset(tokio::time::Instant::now() + PEER_IDLE_MAX);
+                self.postpone_silence();
                 let read = tokio::select! {
                     biased;
                     read = self.reader.read_buf(&mut self.input) => read?,

@@ -23,6 +23,7 @@ use super::socket::PeerSocket;
 use crate::limits::{PEER_KEEP_ALIVE, PEER_UNHURRIED_WAIT, PEER_WRITE_AT_ONCE_BYTES_MAX, PEER_WRITE_BYTES};
 use crate::net::frame::FrameKind;
 use crate::net::hello::LinkKind;
+use crate::process::clock::until_beat;
 
 /// Capacity that an empty outgoing buffer may keep.
 const SPARE_BYTES_MAX: usize = 1024 * 1024;
@@ -234,7 +235,7 @@ impl Lane {
             if writer.is_done {
                 writer.has_written = false;
                 drop(writer);
-                has_waited_long = timeout(PEER_KEEP_ALIVE, self.ready.notified()).await.is_err();
+                has_waited_long = timeout(until_beat(PEER_KEEP_ALIVE), self.ready.notified()).await.is_err();
             } else {
                 writer.finish().await?;
             }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorate_storage::Disk;
+use rustix::process::{Resource, getrlimit};
 
 use crate::limits::DATA_FILES_MAX;
 use crate::status::memory::{limit_of_system, resident_bytes};
@@ -89,11 +90,9 @@ fn bytes_below(folder: &Path) -> Option<u64> {
     Some(bytes)
 }
 
-/// Files that this process may have open; `None` when that is not known.
+/// Files that this process may have open; `None` without a limit.
 pub fn open_files_max() -> Option<u64> {
-    let limits = fs::read_to_string("/proc/self/limits").ok()?;
-    let line = limits.lines().find_map(|line| line.strip_prefix("Max open files"))?;
-    line.split_whitespace().next()?.parse().ok()
+    getrlimit(Resource::Nofile).current
 }
 
 struct ProcessTimes {
