@@ -21,6 +21,7 @@ use crate::consensus::wire;
 use crate::edge::{DirectMessage, SessionDelivery};
 use crate::lease_requests::RequestNumber;
 use crate::limits::{BOUND_FILTERS_MAX, COUNTERS_MAX, RETAINED_FILTERS_MAX, TIMES_TOLD_MAX, TOLD_NODES_MAX};
+use crate::pending_retain::Lull;
 use crate::routing::Draw;
 use crate::site::Word;
 
@@ -151,6 +152,8 @@ pub enum PeerMessage {
     Flushed {
         /// Echo.
         query: u64,
+        /// Set if a `RetainedFlush` found no message underway, to any partition.
+        lull: Option<Lull>,
     },
     /// Ask for the position up to which a partition's retained messages count for a new subscription.
     RetainedBoundQuery {
@@ -448,9 +451,13 @@ impl PeerMessage {
                 out.put_u32_le(to.0);
                 out.put_u64_le(*query);
             }
-            PeerMessage::Flushed { query } => {
-                out.put_u8(36);
+            PeerMessage::Flushed { query, lull } => {
+                out.put_u8(if lull.is_some() { 37 } else { 36 });
                 out.put_u64_le(*query);
+                if let Some(Lull { incarnation, routed }) = lull {
+                    out.put_u64_le(incarnation.0);
+                    out.put_u64_le(*routed);
+                }
             }
             PeerMessage::RetainedBoundQuery { group, query, filters, confirms } => {
                 out.put_u8(if filters.is_empty() { 18 } else { 31 });
@@ -645,7 +652,14 @@ impl PeerMessage {
                 to: GroupId(reader.u32("destination")?),
                 query: reader.u64("query")?,
             },
-            36 => PeerMessage::Flushed { query: reader.u64("query")? },
+            36 => PeerMessage::Flushed { query: reader.u64("query")?, lull: None },
+            37 => PeerMessage::Flushed {
+                query: reader.u64("query")?,
+                lull: Some(Lull {
+                    incarnation: Incarnation(reader.u64("incarnation")?),
+                    routed: reader.u64("count")?,
+                }),
+            },
             kind @ (18 | 31) => PeerMessage::RetainedBoundQuery {
                 group: GroupId(reader.u32("group")?),
                 query: reader.u64("query")?,

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use quorate_state::GroupId;
+use quorate_state::{GroupId, Incarnation};
 
 /// Lives until a retained message is stored in this partition and handed to its direct receivers, or refused or given up.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -24,12 +24,30 @@ impl PendingRetain {
 
 /// The retained messages that were pending on a node at one moment.
 #[derive(Clone, Default, Debug)]
-pub struct RetainCut(Vec<Weak<GroupId>>);
+pub struct RetainCut {
+    tokens: Vec<Weak<GroupId>>,
+    /// All that the node had routed until then.
+    routed: u64,
+}
+
+/// A node had no retained message underway. If two of its lulls are equal, it had none in between either.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Lull {
+    /// The count begins anew with each process.
+    pub incarnation: Incarnation,
+    /// The retained messages that it had routed.
+    pub routed: u64,
+}
 
 impl RetainCut {
     /// Whether one of them is still on its way to one of these partitions.
     pub(crate) fn is_pending(&self, groups: &[GroupId]) -> bool {
-        self.0.iter().filter_map(Weak::upgrade).any(|group| groups.contains(&group))
+        self.tokens.iter().filter_map(Weak::upgrade).any(|group| groups.contains(&group))
+    }
+
+    /// The lull of that moment, if there was one.
+    pub(crate) fn lull(&self, incarnation: Incarnation) -> Option<Lull> {
+        self.tokens.is_empty().then_some(Lull { incarnation, routed: self.routed })
     }
 }
 
@@ -38,11 +56,14 @@ impl RetainCut {
 pub(crate) struct PendingRetains {
     /// A partition's messages since the last cut share one token.
     open: BTreeMap<GroupId, Weak<GroupId>>,
-    last_cut: RetainCut,
+    /// The tokens of the last cut.
+    earlier: Vec<Weak<GroupId>>,
+    routed: u64,
 }
 
 impl PendingRetains {
     pub(crate) fn begin(&mut self, group: GroupId) -> PendingRetain {
+        self.routed += 1;
         let open = self.open.entry(group).or_default();
         PendingRetain(open.upgrade().unwrap_or_else(|| {
             let token = Arc::new(group);
@@ -52,10 +73,9 @@ impl PendingRetains {
     }
 
     pub(crate) fn cut(&mut self) -> RetainCut {
-        let tokens = &mut self.last_cut.0;
-        tokens.extend(std::mem::take(&mut self.open).into_values());
-        tokens.retain(|token| token.strong_count() > 0);
-        self.last_cut.clone()
+        self.earlier.extend(std::mem::take(&mut self.open).into_values());
+        self.earlier.retain(|token| token.strong_count() > 0);
+        RetainCut { tokens: self.earlier.clone(), routed: self.routed }
     }
 }
 
@@ -81,6 +101,6 @@ mod tests {
         );
         drop(second);
         assert_eq!([early.is_pending(&[A]), late.is_pending(&[A])], [false, false]);
-        assert_eq!(retains.cut().0.len(), 1, "stored messages are forgotten");
+        assert_eq!(retains.cut().tokens.len(), 1, "stored messages are forgotten");
     }
 }

@@ -13,6 +13,7 @@ use quorate_node::action::PeerAddress;
 use quorate_node::consensus::time::ToldTime;
 use quorate_node::edge::{DirectMessage, SessionDelivery};
 use quorate_node::peer::{PeerMessage, RetainedFound, RetainedMessage, RetainedRoom, RetainedWish};
+use quorate_node::pending_retain::Lull;
 use quorate_node::routing::Draw;
 use quorate_state::{
     ConnId, DeliverySeq, GroupId, Incarnation, LogIndex, Message, NodeId, Reply, SessionId, StreamId,
@@ -217,7 +218,8 @@ fn frames_of_level_3() -> Vec<PeerMessage> {
             precedes_read: true,
         },
         PeerMessage::OutboxFlush { group: GroupId(3), to: GroupId(4), query: 11 },
-        PeerMessage::Flushed { query: 11 },
+        PeerMessage::Flushed { query: 11, lull: None },
+        PeerMessage::Flushed { query: 11, lull: Some(Lull { incarnation: Incarnation(2), routed: 5 }) },
     ]
 }
 
@@ -281,7 +283,7 @@ fn every_kind_of_frame_is_in_the_golden_file() {
     let kinds: std::collections::BTreeSet<String> =
         all.map(|frame| encoded(&frame)[2..4].to_owned()).collect();
     let expected: Vec<String> =
-        (1..=26).chain([28]).chain(30..=36).map(|kind| format!("{kind:02x}")).collect();
+        (1..=26).chain([28]).chain(30..=37).map(|kind| format!("{kind:02x}")).collect();
     assert_eq!(kinds.into_iter().collect::<Vec<_>>(), expected);
 }
 

@@ -70,8 +70,8 @@ impl Node {
             PeerMessage::OutboxFlush { group, to, query } => {
                 self.outbox_flush_asked(from, (group, to), query)
             }
-            PeerMessage::Flushed { query } => {
-                self.flushes.answered(from, query);
+            PeerMessage::Flushed { query, lull } => {
+                self.flushes.answered(from, query, lull);
                 self.outbox_flushes.answered(query);
             }
             PeerMessage::RetainedPage { query, messages, next } => {

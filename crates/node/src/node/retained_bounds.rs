@@ -1,9 +1,9 @@
 //! Up to where retained messages count for a new subscription: asked of each partition before SUBACK.
 //!
 //! Owns: the questions that are out, and the SUBSCRIBEs that wait for their answers. Does not: read messages; see `retained`.
-//! Invariants: the position comes from a leadership proof that began after the barrier and the flush, and before SUBACK. What
-//! is retained after it was published to a subscription in force, so it comes as it is published, and not again as a
-//! retained message [MQTT-3.3.1-12]. SUBSCRIBEs that pass the barrier together, and read from the same partitions, share their questions.
+//! Invariants: the position comes from a leadership proof that began before SUBACK, and after the barrier and the flush unless no retained
+//! message was underway. What is retained after it was published to a subscription in force, so it comes as it is published, and not again
+//! as a retained message [MQTT-3.3.1-12]. SUBSCRIBEs that pass the barrier together, and read from the same partitions, share their questions.
 //! Limits: a SUBSCRIBE waits for BOUND_WAIT_MAX at most; a partition that has not answered by then is read without bound.
 //! Spec: MQTT 5, 3.3.1.3 and 3.8.4; contract D9, D10.
 
@@ -39,6 +39,7 @@ struct Asking {
     asked_at: Duration,
     missing: BTreeMap<GroupId, u64>,
     known: BTreeMap<GroupId, LogIndex>,
+    /// Empty while the SUBSCRIBE of an early question waits for its flush or the barrier.
     waiting: Vec<Waiting>,
     /// Filters that match at least what theirs do, or none.
     filters: Vec<TopicFilter>,
@@ -69,13 +70,9 @@ impl RetainedBounds {
     pub(super) fn take_ready(&mut self) -> Vec<(Waiting, Bounds)> {
         let mut ready = Vec::new();
         for number in std::mem::take(&mut self.ready) {
-            let Some(Asking { missing, known, mut waiting, filters, .. }) = self.asking.remove(&number)
-            else {
+            let Some(Asking { missing, known, mut waiting, filters, .. }) = self.remove(number) else {
                 continue;
             };
-            for query in missing.values() {
-                self.queries.remove(query);
-            }
             if !filters.is_empty()
                 && missing.is_empty()
                 && known.values().all(|bound| *bound == NOTHING_RETAINED)
@@ -88,12 +85,37 @@ impl RetainedBounds {
         ready
     }
 
+    fn remove(&mut self, number: u64) -> Option<Asking> {
+        let asking = self.asking.remove(&number)?;
+        for query in asking.missing.values() {
+            self.queries.remove(query);
+        }
+        Some(asking)
+    }
+
+    /// Forgets the questions that were asked beside this flush, if any.
+    pub(super) fn discard(&mut self, flush: u64) {
+        self.remove(flush);
+    }
+
+    /// Lets a SUBSCRIBE wait for the questions that were asked beside its flush. Gives it back if there are none.
+    fn rejoin(&mut self, waiting: Waiting, now: Duration) -> Option<Waiting> {
+        let early = waiting.flush.and_then(|number| Some((number, self.asking.get_mut(&number)?)));
+        let Some((number, asking)) = early else { return Some(waiting) };
+        asking.since = now;
+        asking.waiting.push(waiting);
+        if asking.missing.is_empty() {
+            self.ready.insert(number);
+        }
+        None
+    }
+
     fn answered(&mut self, query: u64, index: LogIndex) {
         let Some((number, group)) = self.queries.remove(&query) else { return };
         let Some(asking) = self.asking.get_mut(&number) else { return };
         asking.missing.remove(&group);
         asking.known.insert(group, index);
-        if asking.missing.is_empty() {
+        if asking.missing.is_empty() && !asking.waiting.is_empty() {
             self.ready.insert(number);
         }
     }
@@ -104,22 +126,38 @@ impl Node {
     pub(super) fn ask_bounds(&mut self, waiting: Vec<Waiting>, now: Duration) {
         let mut alike: BTreeMap<Vec<GroupId>, Vec<Waiting>> = BTreeMap::new();
         for waiting in waiting {
+            let Some(waiting) = self.retained_bounds.rejoin(waiting, now) else { continue };
             alike.entry(self.partitions_read_by(&waiting)).or_default().push(waiting);
         }
         for (groups, waiting) in alike {
             let number = self.next_query();
             let filters = self.filters_to_name(&waiting);
-            let mut missing = BTreeMap::new();
-            for group in groups {
-                let query = self.next_query();
-                missing.insert(group, query);
-                self.retained_bounds.queries.insert(query, (number, group));
-                self.ask_bound(group, query, filters.clone());
-            }
-            let asking =
-                Asking { since: now, asked_at: now, missing, known: BTreeMap::new(), waiting, filters };
-            self.retained_bounds.asking.insert(number, asking);
+            self.begin_asking(number, groups, filters, waiting);
         }
+    }
+
+    /// Asks beside the flush of a SUBSCRIBE, which saves a round trip. See: docs/decisions/0087-early-bounds.md.
+    pub(super) fn ask_bounds_early(&mut self, flush: u64, groups: Vec<GroupId>, waiting: &Waiting) {
+        let filters = self.filters_to_name(std::slice::from_ref(waiting));
+        self.begin_asking(flush, groups, filters, Vec::new());
+    }
+
+    fn begin_asking(
+        &mut self,
+        number: u64,
+        groups: Vec<GroupId>,
+        filters: Vec<TopicFilter>,
+        waiting: Vec<Waiting>,
+    ) {
+        let (mut missing, now) = (BTreeMap::new(), self.now);
+        for group in groups {
+            let query = self.next_query();
+            missing.insert(group, query);
+            self.retained_bounds.queries.insert(query, (number, group));
+            self.ask_bound(group, query, filters.clone());
+        }
+        let asking = Asking { since: now, asked_at: now, missing, known: BTreeMap::new(), waiting, filters };
+        self.retained_bounds.asking.insert(number, asking);
     }
 
     /// To know that nothing is retained saves the read, and the two entries that defer live messages during it. A flow always reads: the
@@ -161,7 +199,7 @@ impl Node {
     }
 
     pub(super) fn tick_bounds(&mut self, now: Duration) {
-        let mut again = Vec::new();
+        let (mut again, mut unused) = (Vec::new(), Vec::new());
         let RetainedBounds { asking, ready, .. } = &mut self.retained_bounds;
         for (number, asking) in asking {
             if now.saturating_sub(asking.asked_at) >= ASK_AGAIN_AFTER {
@@ -171,9 +209,14 @@ impl Node {
                 );
             }
             if now.saturating_sub(asking.since) >= BOUND_WAIT_MAX {
-                ready.insert(*number);
+                if asking.waiting.is_empty() {
+                    unused.push(*number);
+                } else {
+                    ready.insert(*number);
+                }
             }
         }
+        unused.into_iter().for_each(|flush| self.retained_bounds.discard(flush));
         for (group, query, filters) in again {
             self.ask_bound(group, query, filters);
         }

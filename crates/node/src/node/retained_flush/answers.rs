@@ -76,7 +76,8 @@ impl Node {
                     self.actions.push_back(Action::CutRetains { from, query });
                 }
                 Awaits::Stores(cut) if !cut.is_pending(&question.groups) => {
-                    answered.push((from, PeerMessage::Flushed { query }, question.precedes_read));
+                    let lull = cut.lull(self.incarnation);
+                    answered.push((from, PeerMessage::Flushed { query, lull }, question.precedes_read));
                     return false;
                 }
                 Awaits::Routes(_) | Awaits::Cut | Awaits::Stores(_) => {}

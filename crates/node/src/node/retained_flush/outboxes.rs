@@ -92,7 +92,9 @@ impl Node {
         }
         for ((outbox, from), (query, last)) in std::mem::take(&mut self.outbox_flushes.questions) {
             match self.outbox_delivered(outbox) {
-                Some(delivered) if delivered >= last => self.send(from, PeerMessage::Flushed { query }),
+                Some(delivered) if delivered >= last => {
+                    self.send(from, PeerMessage::Flushed { query, lull: None })
+                }
                 Some(_) => drop(self.outbox_flushes.questions.insert((outbox, from), (query, last))),
                 // The asker repeats it to the next leader.
                 None => {}

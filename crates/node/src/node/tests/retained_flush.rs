@@ -245,3 +245,92 @@ fn stuck_message_costs_a_bounded_time_and_number_of_questions() {
     world.pass(FLUSH_WAIT_MAX);
     assert_eq!(world.subacks(1), 3 * FLUSHES_MAX);
 }
+
+impl World {
+    /// A reader on the first node, whose last flushes have found nothing underway.
+    fn with_calm_reader() -> World {
+        let mut world = World::with_reader(1);
+        world.connect(1, 8, "other", SessionExpiry::AtClose);
+        world.subscribe(1, 8, "other/1");
+        world.subscribe(1, 8, "other/2");
+        world
+    }
+
+    /// Subscribes with one packet for each filter, and delivers all frames except the questions for a flush, which it returns.
+    fn subscribe_but_flush(&mut self, filters: &[&str]) -> Vec<(NodeId, NodeId, PeerMessage)> {
+        for (filter, number) in filters.iter().zip(1..) {
+            let (packet_id, filters) = (PacketId::new(number).unwrap(), vec![subscription(filter)]);
+            let request = Event::Client(ConnId(READER), ClientRequest::Subscribe { packet_id, filters });
+            self.members.get_mut(&NodeId(1)).unwrap().node.step(request, self.now);
+        }
+        self.turn(NodeId(1));
+        let mut kept = Vec::new();
+        while let Some((from, to, message)) = self.network.pop_front() {
+            match message {
+                PeerMessage::RetainedFlush { .. } => kept.push((from, to, message)),
+                message => self.event(to, Event::Peer(from, message)),
+            }
+        }
+        kept
+    }
+}
+
+#[test]
+fn calm_flush_is_the_last_round_trip_before_suback() {
+    let mut world = World::with_calm_reader();
+    let questions = world.subscribe_but_flush(&["device/#"]);
+    assert_eq!(world.subacks(1), 0);
+    world.frames.clear();
+    world.network.extend(questions);
+    world.drain();
+    assert_eq!((world.subacks(1), world.frames.values().sum()), (1, 2));
+}
+
+#[test]
+fn early_bound_does_not_hide_a_message_that_is_stored_after_it() {
+    for is_stored_before_the_cut in [true, false] {
+        let mut world = World::with_calm_reader();
+        let publish = world.route_retained(2);
+        let mut questions = world.subscribe_but_flush(&[TOPIC]);
+        if !is_stored_before_the_cut {
+            world.network.extend(questions.drain(..));
+            world.drain();
+        }
+        world.request(2, 1, publish);
+        world.drain();
+        world.network.extend(questions);
+        world.drain();
+        assert!(world.has_read(1), "stored before the cut: {is_stored_before_the_cut}");
+    }
+}
+
+#[test]
+fn message_that_is_underway_through_several_flushes_is_no_lull() {
+    let mut world = World::with_calm_reader();
+    let publish = world.route_retained(2);
+    let topics = (3..).map(|number| format!("other/{number}"));
+    for topic in topics.filter(|topic| partition_of_topic(topic, 4) != topic_group()).take(2) {
+        world.subscribe(1, 8, &topic);
+    }
+    let questions = world.subscribe_but_flush(&[TOPIC]);
+    world.request(2, 1, publish);
+    world.drain();
+    world.network.extend(questions);
+    world.drain();
+    assert!(world.has_read(1));
+}
+
+#[test]
+fn early_bound_counts_only_for_the_subscribe_that_asked() {
+    for filters in [&[TOPIC][..], &["device/none", TOPIC]] {
+        let mut world = World::with_calm_reader();
+        world.request(2, 1, world.route_retained(2));
+        world.drain();
+        world.subscribe(1, 8, "other/3");
+        world.subscribe(1, 8, "other/4");
+        let questions = world.subscribe_but_flush(filters);
+        world.network.extend(questions);
+        world.drain();
+        assert_eq!((world.subacks(1), world.has_read(1)), (filters.len(), true), "{filters:?}");
+    }
+}
