@@ -37,7 +37,7 @@ impl Clock {
     }
 }
 
-/// Time until the next multiple of `period`. Whatever looks at something regularly waits this long, so an idle process wakes once for all.
+/// Time until the next multiple of `period`. Periodic tasks that wait this long share a wake-up.
 /// The phase is that of the wall clock at the start, so the keep-alive frames of peers arrive then too.
 pub fn until_beat(period: Duration) -> Duration {
     static ORIGIN: LazyLock<(Clock, Duration)> = LazyLock::new(|| (Clock::start(), since_epoch()));

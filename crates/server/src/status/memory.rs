@@ -9,7 +9,7 @@
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::sync::LazyLock;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -105,9 +105,10 @@ impl Memory {
 /// Memory of this process that is in the machine's.
 pub fn resident_bytes() -> Option<u64> {
     // Kept open: this is read up to twenty times a second, and also when no descriptor is left.
-    static STATM: LazyLock<Option<File>> = LazyLock::new(|| File::open("/proc/self/statm").ok());
+    static STATM: OnceLock<File> = OnceLock::new();
+    let open = || File::open("/proc/self/statm").ok().map(|file| STATM.get_or_init(|| file));
     let mut line = [0; 64];
-    let length = STATM.as_ref()?.read_at(&mut line, 0).ok()?;
+    let length = STATM.get().or_else(open)?.read_at(&mut line, 0).ok()?;
     let pages: u64 = str::from_utf8(line.get(..length)?).ok()?.split(' ').nth(1)?.parse().ok()?;
     Some(pages.saturating_mul(rustix::param::page_size() as u64))
 }
