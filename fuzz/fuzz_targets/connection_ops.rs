@@ -124,7 +124,7 @@ impl Run {
                     1 => PublishQoS::AtLeastOnce(id(bytes)),
                     _ => PublishQoS::ExactlyOnce(id(bytes)),
                 };
-                let payload = bytes.slice(30);
+                let payload = &bytes.slice(30).to_vec().into();
                 let (dup, retain) = (bytes.flag(), bytes.flag());
                 let delivery = Delivery {
                     topic: &topic,

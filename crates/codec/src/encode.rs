@@ -93,7 +93,19 @@ pub fn encode_publish(
     version: ProtocolVersion,
     out: &mut BytesMut,
 ) -> Result<(), EncodeError> {
-    publish.write(version, out)
+    publish.write(version, publish.payload, out)
+}
+
+/// As [`encode_publish`], but stops before the payload, which the caller must send next.
+///
+/// # Errors
+/// Those of [`encode_publish`].
+pub fn encode_publish_head(
+    publish: &PublishParts<'_>,
+    version: ProtocolVersion,
+    out: &mut BytesMut,
+) -> Result<(), EncodeError> {
+    publish.write(version, &[], out)
 }
 
 /// Size of a packet as [`encode`] writes it, fixed header included, in bytes.

@@ -22,7 +22,7 @@ pub mod topic;
 mod writer;
 
 pub use decode::{DecodeError, FirstPacketError, announced_len, decode, decode_first};
-pub use encode::{EncodeError, encode, encode_publish, encoded_len, fit};
+pub use encode::{EncodeError, encode, encode_publish, encode_publish_head, encoded_len, fit};
 pub use first_bytes::Spoken;
 pub use limits::Limits;
 pub use packet::*;

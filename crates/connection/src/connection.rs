@@ -11,20 +11,24 @@
 use core::time::Duration;
 use std::sync::Arc;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use quorate_codec::{
-    Ack, Connect, DecodeError, Disconnect, Packet, PacketId, ProtocolVersion, Publish, PublishParts,
-    PublishQoS, QoS, ReasonCode, Role, SubAck, Subscribe, Text, Thin, ThinDeque, TopicName, UnsubAck,
-    Unsubscribe,
+    Ack, Connect, DecodeError, Disconnect, Packet, PacketId, ProtocolVersion, Publish, PublishQoS, QoS,
+    ReasonCode, Role, SubAck, Subscribe, Text, Thin, ThinDeque, TopicName, UnsubAck, Unsubscribe,
 };
 
 use crate::close::{CloseCause, Ending, Explanation, disconnect, rule_of};
 use crate::config::Config;
+use crate::delivery::{Delivery, NotSent, parts};
 use crate::flow_control::{Awaits, Inbound, Outbound, PublishToken};
 use crate::handshake;
 use crate::keep_alive::KeepAlive;
-use crate::limits::{CONNECT_HEAD_BYTES, LATE_MAX, LOOK_AGAIN, PACKET_DEADLINE_BYTES};
+use crate::limits::{
+    CONNECT_HEAD_BYTES, LATE_MAX, LOOK_AGAIN, OUTPUT_PIECE_BYTES, PACKET_DEADLINE_BYTES,
+    SHARED_PAYLOAD_BYTES_MIN,
+};
 use crate::observer::{Observer, PacketRecord};
+use crate::output::Output;
 use crate::timer::{Timer, TimerTable};
 use crate::topic_alias::{InboundAliases, Naming, OutboundAliases};
 use crate::traffic::Traffic;
@@ -64,38 +68,6 @@ pub enum Event {
         /// Session Expiry Interval from DISCONNECT, in seconds.
         expiry_s: Option<u32>,
     },
-}
-
-/// A message to send to the client.
-#[derive(Clone, Copy, Debug)]
-pub struct Delivery<'a> {
-    /// Topic name.
-    pub topic: &'a TopicName,
-    /// QoS, with the packet identifier.
-    pub qos: PublishQoS,
-    /// DUP flag, not for QoS 0 [MQTT-3.3.1-2].
-    pub dup: bool,
-    /// RETAIN flag.
-    pub retain: bool,
-    /// Subscription identifiers.
-    pub identifiers: &'a [u32],
-    /// Remaining lifetime in seconds.
-    pub expiry_s: Option<u32>,
-    /// Forwarded properties, as `PublishProperties::encode_forwarded` writes them.
-    pub forwarded: &'a [u8],
-    /// Payload.
-    pub payload: &'a [u8],
-}
-
-/// Why a message was not sent.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum NotSent {
-    /// Above the client's Maximum Packet Size [MQTT-3.1.2-24].
-    TooLarge,
-    /// As many are unacknowledged as the client allows [MQTT-3.3.4-9].
-    WindowFull,
-    /// The connection is not open; or not any more, because the packet identifier is in use [MQTT-2.2.1-4].
-    Closed,
 }
 
 /// The broker's answer to a CONNECT.
@@ -166,10 +138,8 @@ pub struct Connection {
     /// Reading was paused after the last packet: the client's silence may be this machine's doing.
     paused: bool,
     reading: Reading,
-    /// Bytes ever written to `output`.
-    written: u64,
-    /// Bytes that the client had taken when the output timer was set.
-    taken_before: u64,
+    /// Bytes that `output` would hold if the client had taken none since the output timer was set.
+    untaken: u64,
     traffic: Thin<Traffic>,
     /// Somebody watches.
     observer: Option<Box<Observer>>,
@@ -177,7 +147,7 @@ pub struct Connection {
     /// Until the CONNECT is accepted, and after a violation.
     ending: Option<Box<Ending>>,
     events: ThinDeque<Event>,
-    output: BytesMut,
+    output: Output,
 }
 
 impl Connection {
@@ -204,14 +174,13 @@ impl Connection {
             packet_bytes_max: u32::MAX,
             paused: false,
             reading: Reading::Open,
-            written: 0,
-            taken_before: 0,
+            untaken: 0,
             traffic: Thin::default(),
             observer: None,
             cause: None,
             ending: None,
             events: ThinDeque::default(),
-            output: BytesMut::new(),
+            output: Output::default(),
             config,
         }
     }
@@ -501,7 +470,7 @@ impl Connection {
                     self.write_disconnect(ReasonCode::KEEP_ALIVE_TIMEOUT, Explanation::default());
                     self.end(cause, None);
                 }
-                Timer::Output if self.taken() > self.taken_before => self.restart_output(now),
+                Timer::Output if (self.output.len() as u64) < self.untaken => self.restart_output(now),
                 // Whoever takes nothing could not read why.
                 Timer::Output => self.end(cause, None),
             }
@@ -553,10 +522,7 @@ impl Connection {
     pub fn release_buffers(&mut self) {
         self.outbound.release_buffer();
         self.events.release_buffer();
-        // Also without capacity: a buffer that was consumed to its end reports none, and still holds its memory.
-        if self.output.is_empty() {
-            self.output = BytesMut::new();
-        }
+        self.output.release_buffer();
     }
 
     /// Room that is kept for events.
@@ -570,9 +536,19 @@ impl Connection {
         self.timers.next()
     }
 
-    /// Bytes for the client. The caller takes out what it has written.
+    /// All bytes for the client. The caller takes out what it has written.
     pub fn output(&mut self) -> &mut BytesMut {
-        &mut self.output
+        self.output.front(usize::MAX)
+    }
+
+    /// As [`Connection::output`], but it may end within a large payload, whose rest is then not copied yet.
+    pub fn output_piece(&mut self) -> &mut BytesMut {
+        self.output.front(OUTPUT_PIECE_BYTES)
+    }
+
+    /// Makes room for so many more bytes of output.
+    pub fn reserve_output(&mut self, bytes: usize) {
+        self.output.end().reserve(bytes);
     }
 
     /// Bytes for the client that are not written yet.
@@ -799,8 +775,12 @@ impl Connection {
     fn write_publish(&mut self, delivery: &Delivery<'_>, naming: Naming) -> bool {
         let parts = parts(delivery, naming);
         let before = self.output.len();
-        let written = quorate_codec::encode_publish(&parts, self.version, &mut self.output).is_ok();
-        let kept = self.keep_if_it_fits(before, written);
+        let shared = Some(delivery.payload).filter(|payload| payload.len() >= SHARED_PAYLOAD_BYTES_MIN);
+        let written = match shared {
+            Some(_) => quorate_codec::encode_publish_head(&parts, self.version, self.output.end()),
+            None => quorate_codec::encode_publish(&parts, self.version, self.output.end()),
+        };
+        let kept = self.keep_if_it_fits(before, written.is_ok(), shared);
         if kept {
             self.traffic.publishes_out += 1;
             self.traffic.publish_bytes_out += delivery.payload.len() as u64;
@@ -902,13 +882,8 @@ impl Connection {
     }
 
     fn restart_output(&mut self, now: Duration) {
-        self.taken_before = self.taken();
+        self.untaken = self.output.len() as u64;
         self.timers.set(Timer::Output, now, self.config.output_deadline);
-    }
-
-    /// Bytes that the caller has taken out of the output.
-    fn taken(&self) -> u64 {
-        self.written - self.output.len() as u64
     }
 
     fn restart_keep_alive(&mut self, now: Duration) {
@@ -946,22 +921,28 @@ impl Connection {
     /// Whether the packet was written: one that the client is too small for is not [MQTT-3.1.2-24].
     fn write(&mut self, packet: &Packet) -> bool {
         let before = self.output.len();
-        let written = quorate_codec::encode(packet, self.version, &mut self.output).is_ok();
-        let kept = self.keep_if_it_fits(before, written);
+        let written = quorate_codec::encode(packet, self.version, self.output.end()).is_ok();
+        let kept = self.keep_if_it_fits(before, written, None);
         if let Some(observer) = self.observer.as_mut().filter(|_| kept) {
             observer.note(false, packet, self.output.len() - before);
         }
         kept
     }
 
-    fn keep_if_it_fits(&mut self, before: usize, written: bool) -> bool {
-        let bytes = u32::try_from(self.output.len() - before).unwrap_or(u32::MAX);
+    /// Completes the packet that begins at `before` with its `shared` payload, or takes it back.
+    fn keep_if_it_fits(&mut self, before: usize, written: bool, shared: Option<&Bytes>) -> bool {
+        let copied = self.output.len() - before;
+        let bytes = u32::try_from(copied + shared.map_or(0, Bytes::len)).unwrap_or(u32::MAX);
         let fits = written && bytes <= self.packet_bytes_max;
         if fits {
-            self.written += u64::from(bytes);
+            if let Some(payload) = shared {
+                self.output.share(payload);
+            }
+            self.untaken += u64::from(bytes);
             self.traffic.packets_out += 1;
         } else {
-            self.output.truncate(before);
+            let end = self.output.end();
+            end.truncate(end.len() - copied);
         }
         fits
     }
@@ -977,23 +958,4 @@ fn bytes_of(error: &DecodeError, came: usize) -> usize {
 
 fn plain_ack(packet_id: PacketId, reason: ReasonCode) -> Ack {
     Ack { packet_id, reason, reason_string: None, user_properties: Vec::new() }
-}
-
-fn parts<'a>(delivery: &Delivery<'a>, naming: Naming) -> PublishParts<'a> {
-    let (topic, topic_alias) = match naming {
-        Naming::Name => (Some(delivery.topic), None),
-        Naming::Set(alias) => (Some(delivery.topic), Some(alias)),
-        Naming::Alias(alias) => (None, Some(alias)),
-    };
-    PublishParts {
-        dup: delivery.dup && delivery.qos.packet_id().is_some(),
-        qos: delivery.qos,
-        retain: delivery.retain,
-        topic,
-        topic_alias,
-        message_expiry_s: delivery.expiry_s,
-        subscription_identifiers: delivery.identifiers,
-        forwarded: delivery.forwarded,
-        payload: delivery.payload,
-    }
 }

@@ -11,11 +11,13 @@
 mod close;
 mod config;
 mod connection;
+mod delivery;
 mod flow_control;
 mod handshake;
 mod keep_alive;
 pub mod limits;
 mod observer;
+mod output;
 mod packet_id_map;
 mod timer;
 mod topic_alias;
@@ -23,7 +25,8 @@ mod traffic;
 
 pub use close::{CloseCause, Ending};
 pub use config::Config;
-pub use connection::{Accept, AuthStep, Connection, Delivery, Event, NotSent, Reading};
+pub use connection::{Accept, AuthStep, Connection, Event, Reading};
+pub use delivery::{Delivery, NotSent};
 pub use flow_control::PublishToken;
 pub use observer::PacketRecord;
 pub use packet_id_map::PacketIdMap;

@@ -100,6 +100,7 @@ pub(crate) fn disconnect(reason: ReasonCode, session_expiry_s: Option<u32>) -> P
 }
 
 pub(crate) fn delivery<'a>(topic: &'a TopicName, packet_id: Option<PacketId>) -> Delivery<'a> {
+    static PAYLOAD: Bytes = Bytes::from_static(b"payload");
     Delivery {
         topic,
         qos: packet_id.map_or(PublishQoS::AtMostOnce, PublishQoS::AtLeastOnce),
@@ -108,7 +109,7 @@ pub(crate) fn delivery<'a>(topic: &'a TopicName, packet_id: Option<PacketId>) ->
         identifiers: &[],
         expiry_s: None,
         forwarded: &[],
-        payload: b"payload",
+        payload: &PAYLOAD,
     }
 }
 

@@ -25,6 +25,8 @@ use crate::site::{SiteMessage, SitePeer};
 pub enum Action {
     /// Send to a peer, first in, first out per peer. Lost without harm when the link is down.
     Send(NodeId, PeerMessage),
+    /// Answer with `Event::LinkDrained` once, when little of what was sent to this peer is still queued, or all of it is lost.
+    AwaitLink(NodeId),
     /// Send to a peer behind the direct messages that were forwarded to it. It handles them first. Lost without harm.
     SendBehindForwards(NodeId, PeerMessage),
     /// Send to the other site or the arbiter, in order. If it cannot be sent, the link must be reset.

@@ -424,6 +424,29 @@ impl Client {
         self.connection.output()
     }
 
+    /// The first of them: see [`Connection::output_piece`].
+    pub fn output_piece(&mut self) -> &mut BytesMut {
+        self.connection.output_piece()
+    }
+
+    /// How many there are.
+    pub fn output_bytes(&self) -> usize {
+        self.connection.output_bytes()
+    }
+
+    /// Makes room for the output of these events. A buffer that grows with each message is copied again and again.
+    pub fn reserve_output(&mut self, events: &[ClientEvent]) {
+        /// The packet's header, and the properties that a delivery usually adds.
+        const FRAMING_BYTES: usize = 16;
+        let messages = events.iter().filter_map(|event| match event {
+            ClientEvent::Deliver(delivery) => delivery.message.as_ref(),
+            _ => None,
+        });
+        let copied = messages
+            .filter(|message| message.payload.len() < quorate_connection::limits::SHARED_PAYLOAD_BYTES_MIN);
+        self.connection.reserve_output(copied.map(|message| message.encoded_len() + FRAMING_BYTES).sum());
+    }
+
     /// Gives empty buffers back: an idle connection must cost little.
     pub fn release_buffers(&mut self) {
         self.connection.release_buffers();

@@ -23,6 +23,8 @@ pub enum Event {
     /// After its link went down, nothing listened at the address of a peer. Its process has most likely ended, but a firewall can say
     /// the same.
     PeerRefused(NodeId),
+    /// Answer to `Action::AwaitLink`.
+    LinkDrained(NodeId),
     /// A message from a peer.
     Peer(NodeId, PeerMessage),
     /// A link to the other site or the arbiter is up. Messages of an earlier one are lost.

@@ -24,6 +24,7 @@ pub mod node;
 pub mod peer;
 pub mod pending_retain;
 pub mod routing;
+pub mod send_windows;
 pub mod site;
 mod stream;
 pub mod system_topics;

@@ -152,6 +152,16 @@ pub const STREAM_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// memory.
 pub const ENTRIES_IN_MEMORY_BYTES_MAX: usize = 4 * 1024 * 1024;
 
+/// Bytes that each kind of traffic may have in the queue of a link. Two full entries keep the link busy between two turns. Less on a node
+/// with little memory.
+pub const SEND_WINDOW_BYTES: usize = 2 * ENTRY_BYTES_MAX;
+
+/// Deliveries of this size have a send window of their own, so that telemetry does not wait behind firmware.
+pub const LARGE_DELIVERY_BYTES_MIN: usize = 16 * 1024;
+
+/// A message of this size is sent once for all its deliveries in a frame. A smaller one is cheaper to copy than to look up.
+pub const REPEATED_MESSAGE_BYTES_MIN: usize = 512;
+
 /// Append messages on their way to one member without an answer: with `ENTRY_BYTES_MAX` each, what a slow member may
 /// have outstanding.
 pub const APPENDS_IN_FLIGHT_MAX: usize = 64;

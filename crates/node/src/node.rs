@@ -66,6 +66,7 @@ use crate::event::Event;
 use crate::lease_requests::RequestNumber;
 use crate::limits;
 use crate::peer::PeerMessage;
+use crate::send_windows::SendWindows;
 use crate::site::SiteConfig;
 use crate::stream::{NodeStream, OutboxStream};
 
@@ -125,6 +126,8 @@ pub struct MemoryShares {
     pub entries_bytes_max: usize,
     /// Entries of one group that are proposed and not committed.
     pub uncommitted_bytes_max: u64,
+    /// Each kind of traffic in the queue of a link; at least 1.
+    pub send_window_bytes: usize,
 }
 
 impl Default for MemoryShares {
@@ -135,6 +138,7 @@ impl Default for MemoryShares {
             streams_bytes_max: usize::MAX,
             entries_bytes_max: limits::ENTRIES_IN_MEMORY_BYTES_MAX,
             uncommitted_bytes_max: limits::UNCOMMITTED_BYTES_MAX,
+            send_window_bytes: limits::SEND_WINDOW_BYTES,
         }
     }
 }
@@ -161,6 +165,8 @@ pub struct Node {
     to_self: VecDeque<PeerMessage>,
     /// Nodes with a working link.
     peers_up: BTreeSet<NodeId>,
+    /// How much more their links may be given.
+    windows: SendWindows,
     /// This node's commands that are not applied yet, by destination.
     streams: BTreeMap<GroupId, NodeStream<Op>>,
     /// Requests that wait for their turn in those streams.
@@ -253,6 +259,7 @@ impl Node {
         now: Duration,
     ) -> Result<Node, StartError> {
         let mut node = Node {
+            windows: SendWindows::new(config.record.id, config.memory.send_window_bytes),
             id: config.record.id,
             incarnation: config.record.incarnation,
             config,
@@ -329,6 +336,7 @@ impl Node {
             Event::PeerUp(peer) => self.peer_up(peer),
             Event::PeerDown(peer) => self.peer_down(peer, now),
             Event::PeerRefused(peer) => self.peer_refused(peer, now),
+            Event::LinkDrained(peer) => self.link_drained(peer),
             Event::Peer(from, message) => self.receive(from, message, now),
             Event::SiteUp(peer) => self.site_link(peer, true),
             Event::SiteDown(peer) => self.site_link(peer, false),

@@ -6,12 +6,11 @@
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use quorate_codec::{PacketId, QoS, Text, TopicFilter, TopicName};
+use quorate_codec::{Text, TopicFilter, TopicName};
 use quorate_state::field::Field;
-use quorate_state::site::Origin;
 use quorate_state::{
-    CONTROL, ConnId, DeliverySeq, GroupId, Incarnation, LogIndex, Message, MessagePosition, NodeId, Reply,
-    SessionId, SiteTerm, StreamId, StreamSeq, Timestamp,
+    CONTROL, ConnId, DeliverySeq, GroupId, Incarnation, LogIndex, Message, NodeId, Reply, SessionId,
+    StreamId, StreamSeq, Timestamp,
 };
 
 use crate::action::PeerAddress;
@@ -24,6 +23,9 @@ use crate::limits::{BOUND_FILTERS_MAX, COUNTERS_MAX, RETAINED_FILTERS_MAX, TIMES
 use crate::pending_retain::Lull;
 use crate::routing::Draw;
 use crate::site::Word;
+pub use deliveries::Repeat;
+
+mod deliveries;
 
 /// Version of the frame format; the first byte of every frame.
 pub const FRAME_VERSION: u8 = 1;
@@ -79,6 +81,8 @@ pub enum PeerMessage {
         incarnation: Incarnation,
         /// Connection, session, delivery.
         items: Vec<(ConnId, SessionId, SessionDelivery)>,
+        /// The items whose message is sent only once, in their order.
+        repeats: Vec<Repeat>,
     },
     /// A gap was seen: send all that is in flight for the session from here on.
     Resync {
@@ -383,18 +387,11 @@ impl PeerMessage {
                 out.put_u64_le(expected.0);
                 out.put_u64_le(leader.map_or(0, |leader| leader.0));
             }
-            PeerMessage::Deliver { group, incarnation, items } => {
+            PeerMessage::Deliver { group, incarnation, items, repeats } => {
                 out.put_u8(5);
                 out.put_u32_le(group.0);
                 out.put_u64_le(incarnation.0);
-                let messages = items.iter().filter_map(|(_, _, delivery)| delivery.message.as_ref());
-                reserve(out, messages.map(|message| message.encoded_len()));
-                put_count(out, items.len());
-                for (conn, session, delivery) in items {
-                    out.put_u64_le(conn.0);
-                    out.put_u64_le(session.0);
-                    put_delivery(out, delivery);
-                }
+                deliveries::put(out, items, repeats);
             }
             PeerMessage::Resync { group, session, from } => {
                 out.put_u8(6);
@@ -612,13 +609,8 @@ impl PeerMessage {
             5 => {
                 let group = GroupId(reader.u32("group")?);
                 let incarnation = Incarnation(reader.u64("incarnation")?);
-                let mut items = Vec::new();
-                for _ in 0..reader.count(32, "delivery count")? {
-                    let conn = ConnId(reader.u64("connection")?);
-                    let session = SessionId(reader.u64("session")?);
-                    items.push((conn, session, read_delivery(&mut reader)?));
-                }
-                PeerMessage::Deliver { group, incarnation, items }
+                let (items, repeats) = deliveries::read(&mut reader)?;
+                PeerMessage::Deliver { group, incarnation, items, repeats }
             }
             6 => PeerMessage::Resync {
                 group: GroupId(reader.u32("group")?),
@@ -872,80 +864,6 @@ fn read_applied(reader: &mut Reader, says_after: bool) -> Result<PeerMessage, Ma
         replies.push((seq, Reply::decode(&encoded).map_err(|_| Malformed("reply"))?));
     }
     Ok(PeerMessage::StreamApplied { group, stream, after, applied, replies })
-}
-
-fn put_delivery(out: &mut BytesMut, delivery: &SessionDelivery) {
-    out.put_u64_le(delivery.seq.0);
-    out.put_u16_le(delivery.packet_id.get());
-    let received = u8::from(delivery.message.is_none());
-    let flags = u8::from(delivery.retain) << 2 | u8::from(delivery.dup) << 3 | received << 4;
-    let present = u8::from(delivery.position.is_some()) << 5 | u8::from(delivery.origin.is_some()) << 6;
-    out.put_u8(delivery.qos as u8 | flags | present);
-    if let Some(position) = delivery.position {
-        out.put_u64_le(position.index.0);
-        out.put_u32_le(position.offset);
-    }
-    if let Some(origin) = delivery.origin {
-        origin.encode(out);
-    }
-    put_expiry(out, delivery.expiry_s);
-    put_count(out, delivery.identifiers.len());
-    for identifier in &delivery.identifiers {
-        out.put_u32_le(*identifier);
-    }
-    if let Some(message) = &delivery.message {
-        put_count(out, message.encoded_len());
-        message.encode(out);
-    }
-}
-
-fn read_delivery(reader: &mut Reader) -> Result<SessionDelivery, Malformed> {
-    let seq = DeliverySeq(reader.u64("delivery")?);
-    let low = reader.u8("packet identifier")?;
-    let high = reader.u8("packet identifier")?;
-    let packet_id = PacketId::new(u16::from_le_bytes([low, high])).ok_or(Malformed("packet identifier"))?;
-    let flags = reader.u8("delivery flags")?;
-    let qos = match flags & 3 {
-        0 => QoS::AtMostOnce,
-        1 => QoS::AtLeastOnce,
-        2 => QoS::ExactlyOnce,
-        _ => return Err(Malformed("delivery flags")),
-    };
-    let position = if flags & 32 == 0 {
-        None
-    } else {
-        Some(MessagePosition { index: LogIndex(reader.u64("position")?), offset: reader.u32("position")? })
-    };
-    let origin = if flags & 64 == 0 {
-        None
-    } else {
-        let (group, term) = (GroupId(reader.u32("origin")?), SiteTerm(reader.u64("origin")?));
-        Some(Origin { group, term, seq: StreamSeq(reader.u64("origin")?) })
-    };
-    let expiry_s = read_expiry(reader)?;
-    let mut identifiers = Vec::new();
-    for _ in 0..reader.count(4, "identifier count")? {
-        identifiers.push(reader.u32("identifier")?);
-    }
-    let message = if flags & 16 == 0 {
-        let body = reader.bytes("message")?;
-        Some(Message::decode(&body).map_err(|_| Malformed("message"))?)
-    } else {
-        None
-    };
-    Ok(SessionDelivery {
-        seq,
-        packet_id,
-        qos,
-        retain: flags & 4 != 0,
-        dup: flags & 8 != 0,
-        identifiers,
-        expiry_s,
-        position,
-        origin,
-        message,
-        leaves_room: false,
-    })
 }
 
 fn put_expiry(out: &mut BytesMut, expiry_s: Option<u32>) {

@@ -126,6 +126,7 @@ fn frames() -> Vec<PeerMessage> {
             group,
             incarnation,
             items: vec![(conn, SessionId(9), delivery), (conn, SessionId(9), plain)],
+            repeats: Vec::new(),
         },
         PeerMessage::Resync { group, session: SessionId(9), from: DeliverySeq(8) },
         PeerMessage::CloseConn { incarnation, conn, reason: 0x8e },
@@ -312,4 +313,20 @@ fn delivery_with_its_position_is_written_and_read_alike() {
         items[0].2.position = Some(quorate_state::MessagePosition { index: LogIndex(9), offset: 256 });
     }
     check_golden("peer-frames-positions.hex", include_str!("golden/peer-frames-positions.hex"), &frames);
+}
+
+#[test]
+fn repeated_message_is_written_once_and_must_name_an_earlier_delivery() {
+    let repeating = |carrier| {
+        let mut frame =
+            frames().into_iter().find(|frame| matches!(frame, PeerMessage::Deliver { .. })).unwrap();
+        if let PeerMessage::Deliver { repeats, .. } = &mut frame {
+            repeats.push(quorate_node::peer::Repeat { item: 1, carrier });
+        }
+        frame
+    };
+    check_golden("peer-frames-repeats.hex", include_str!("golden/peer-frames-repeats.hex"), &[repeating(0)]);
+    for carrier in [1, 2] {
+        assert!(PeerMessage::decode(unhex(&encoded(&repeating(carrier)))).is_err(), "{carrier}");
+    }
 }

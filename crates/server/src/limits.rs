@@ -37,6 +37,9 @@ pub const PEER_ADDRESSES_MAX: usize = 4;
 /// to lose when the link resets, and a peer that reads so slowly is not with us. The routing link drops the message.
 pub const PEER_OUTGOING_BYTES_MAX: usize = 64 * 1024 * 1024;
 
+/// A raft link with no more than this in its queue counts as drained. The rest keeps it busy until the worker has sent more.
+pub const PEER_DRAINED_BYTES: usize = 1024 * 1024;
+
 /// Bytes received from peers that wait for the worker. When full, the links are not read.
 pub const PEER_INBOX_BYTES_MAX: usize = 64 * 1024 * 1024;
 

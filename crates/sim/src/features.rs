@@ -228,3 +228,12 @@ pub fn copies_per_step_max(seed: u64) -> u64 {
         _ => quorate_node::limits::COPIES_PER_STEP_MAX,
     }
 }
+
+/// A node's send windows. In two of five starts they are so small that a few messages close them.
+pub fn send_window_bytes(seed: u64) -> usize {
+    match seed % 5 {
+        0 => 256,
+        1 => 2048,
+        _ => quorate_node::limits::SEND_WINDOW_BYTES,
+    }
+}

@@ -47,6 +47,8 @@ marks! {
     StreamRewound, "stream-rewound", "a leader refused a piece of a stream, which went back";
     Prefetched, "prefetched", "a node asked for messages beyond the window of a client";
     RouteChecked, "route-checked", "a node asked a partition to check a route that was announced early";
+    LinkAwaited, "link-awaited", "a node had used half of a send window, and waited for its link to drain";
+    MessageRepeated, "message-repeated", "a frame carried one message for several deliveries";
     BarrierWaited, "barrier-waited", "SUBACK waited for a node that did not answer";
     Revoked, "revoked", "the ban of a client was answered";
     Takeover, "takeover", "a connection ended because its session had another";

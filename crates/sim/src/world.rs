@@ -92,6 +92,7 @@ enum Occurrence {
     Arrive(Frame),
     LinkUp(usize, usize),
     LinkIdle(usize, usize, u64),
+    LinkDrained(usize, u64, NodeId),
     Snapshot(Box<Transfer>),
     SnapshotTold { host: usize, generation: u64, to: NodeId, group: GroupId, delivered: bool },
     Join(usize),
@@ -291,6 +292,9 @@ impl World {
             Occurrence::Arrive(frame) => self.arrive(frame),
             Occurrence::LinkUp(a, b) => self.link_up(a, b),
             Occurrence::LinkIdle(from, to, session) => self.link_idle(from, to, session),
+            Occurrence::LinkDrained(place, generation, peer) => {
+                self.report(place, generation, quorate_node::Event::LinkDrained(peer));
+            }
             Occurrence::Snapshot(transfer) => self.snapshot_arrives(*transfer),
             Occurrence::SnapshotTold { host, generation, to, group, delivered } => {
                 self.report(host, generation, quorate_node::Event::SnapshotSent { to, group, delivered });
@@ -327,6 +331,7 @@ impl World {
             | Occurrence::Serve(place, ..)
             | Occurrence::ServeTimer(place, ..)
             | Occurrence::PeerDown(place, ..)
+            | Occurrence::LinkDrained(place, ..)
             | Occurrence::SnapshotTold { host: place, .. } => Some(*place),
             Occurrence::Arrive(frame) => Some(frame.to),
             Occurrence::Snapshot(transfer) => Some(transfer.to_place),

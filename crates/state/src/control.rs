@@ -135,6 +135,9 @@ pub const RETAINED_FLUSH_LEVEL: u32 = 3;
 /// From this level on, a node may announce a partition's route while the partition still commits the subscription.
 pub const EARLY_ROUTES_LEVEL: u32 = 3;
 
+/// From this level on, a delivery may refer to the message of an earlier one in its frame.
+pub const REPEATED_MESSAGES_LEVEL: u32 = 3;
+
 /// What is fixed when a cluster is bootstrapped.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClusterConfig {

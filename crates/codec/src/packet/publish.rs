@@ -107,12 +107,17 @@ impl PublishParts<'_> {
         Ok(1 + varint_len(remaining) + remaining as usize)
     }
 
-    /// Writes the packet.
-    pub(crate) fn write(&self, version: ProtocolVersion, out: &mut BytesMut) -> Result<(), EncodeError> {
+    /// Writes the packet up to its payload, and `tail` behind that.
+    pub(crate) fn write(
+        &self,
+        version: ProtocolVersion,
+        tail: &[u8],
+        out: &mut BytesMut,
+    ) -> Result<(), EncodeError> {
         let first = self.first_byte()?;
         let (properties, remaining) = self.lengths(version)?;
         self.check_topic(version)?;
-        out.reserve(1 + varint_len(remaining) + remaining as usize);
+        out.reserve(1 + varint_len(remaining) + remaining as usize - self.payload.len() + tail.len());
         out.u8(first);
         out.varint(remaining);
         self.write_topic(version, out)?;
@@ -125,7 +130,7 @@ impl PublishParts<'_> {
             }
             out.put(self.forwarded);
         }
-        out.put(self.payload);
+        out.put(tail);
         Ok(())
     }
 

@@ -2,11 +2,12 @@
 
 use std::num::NonZeroU16;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use quorate_codec::{
     Connect, Packet, ProtocolVersion, Publish, PublishProperties, PublishQoS, ReasonCode, Text,
 };
 
+use crate::limits::OUTPUT_PIECE_BYTES;
 use crate::testing::{ALL, Pair, ack, check_violation, connect, delivery, id, subscribe, topic};
 use crate::{Config, Delivery, Event, NotSent};
 
@@ -89,10 +90,10 @@ fn alias_that_was_not_sent_is_not_used() {
     let asked = Connect { topic_alias_max: Some(9), packet_bytes_max: Some(40), ..connect(V5) };
     let mut pair = Pair::open(Config::default(), asked);
     let name = topic("first");
-    let large = Delivery { payload: &[0; 40], ..delivery(&name, None) };
+    let large = Delivery { payload: &vec![0; 40].into(), ..delivery(&name, None) };
     assert_eq!(pair.connection.deliver(&large), Err(NotSent::TooLarge));
     // 2 + 2 + 5 + 1 + 30 = 40 bytes by name; three more with an alias.
-    pair.connection.deliver(&Delivery { payload: &[0; 30], ..delivery(&name, None) }).unwrap();
+    pair.connection.deliver(&Delivery { payload: &vec![0; 30].into(), ..delivery(&name, None) }).unwrap();
     pair.connection.deliver(&delivery(&name, None)).unwrap();
     let publishes = received(&mut pair);
     assert!(publishes.iter().all(|publish| publish.topic.is_some()), "{publishes:?}");
@@ -125,12 +126,27 @@ fn delivery_larger_than_the_client_takes_is_not_sent() {
     // [MQTT-3.1.2-24]: 2 + 2 + 1 + 2 + 1 + 22 = 30 bytes.
     let mut pair = Pair::open(Config::default(), Connect { packet_bytes_max: Some(30), ..connect(V5) });
     let name = topic("t");
-    let fits = Delivery { payload: &[0; 22], ..delivery(&name, Some(id(1))) };
+    let fits = Delivery { payload: &vec![0; 22].into(), ..delivery(&name, Some(id(1))) };
     pair.connection.deliver(&fits).unwrap();
-    let large = Delivery { payload: &[0; 23], ..delivery(&name, Some(id(2))) };
+    let large = Delivery { payload: &vec![0; 23].into(), ..delivery(&name, Some(id(2))) };
     assert_eq!(pair.connection.deliver(&large), Err(NotSent::TooLarge));
     assert_eq!(received(&mut pair).len(), 1);
     assert_eq!(pair.connection.inflight_room(), u16::MAX - 1);
+}
+
+#[test]
+fn large_payload_is_copied_only_as_it_is_taken_and_keeps_its_place() {
+    let payload: Bytes = (0..=250).cycle().take(1_000_000).collect();
+    let (fits, name) = (payload.slice(..900_000), topic("t"));
+    let mut pair =
+        Pair::open(Config::default(), Connect { packet_bytes_max: Some(1_000_000), ..connect(V5) });
+    let small = delivery(&name, None);
+    let sent = [&fits, small.payload, &payload, &fits]
+        .map(|payload| pair.connection.deliver(&Delivery { payload, ..small }));
+    assert_eq!(sent, [Ok(()), Ok(()), Err(NotSent::TooLarge), Ok(())]);
+    assert_eq!(pair.connection.output_piece().len(), OUTPUT_PIECE_BYTES);
+    assert_eq!(pair.connection.output_bytes(), pair.connection.output().len());
+    assert!(received(&mut pair).iter().map(|publish| &publish.payload).eq([&fits, small.payload, &fits]));
 }
 
 #[test]

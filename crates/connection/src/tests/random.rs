@@ -203,7 +203,8 @@ impl World {
         let packet_id = with_id.then(|| id(self.next_id));
         let name = topic(TOPICS[name]);
         let bytes = [0; 60];
-        let delivery = crate::Delivery { payload: &bytes[..payload], ..delivery(&name, packet_id) };
+        let delivery =
+            crate::Delivery { payload: &bytes[..payload].to_vec().into(), ..delivery(&name, packet_id) };
         let was_open = self.connacks == 1 && !self.pair.connection.is_closed();
         let room = self.pair.connection.inflight_room();
         match self.pair.connection.deliver(&delivery) {

@@ -7,6 +7,7 @@ mod checkpoint;
 mod election;
 mod propose;
 mod ready;
+mod replicate;
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -139,7 +140,7 @@ impl Group {
     pub fn new(
         id: GroupId,
         me: NodeId,
-        log: GroupLog,
+        mut log: GroupLog,
         (machine, time): (Machine, GroupTime),
         members: ConfState,
         seed: u64,
@@ -164,6 +165,7 @@ impl Group {
             ..Config::default()
         };
         let logger = slog::Logger::root(slog::Discard, slog::o!());
+        log.withhold(id != CONTROL);
         let raw = RawNode::new(&config, log, &logger)?;
         let mut group = Group {
             id,

@@ -69,6 +69,8 @@ pub struct GroupLog {
     checkpoint: Position,
     checkpoint_members: ConfState,
     snapshot_wanted: Cell<bool>,
+    /// Raft gets no entries for followers.
+    withholds: bool,
 }
 
 /// What a group starts from.
@@ -109,6 +111,7 @@ impl GroupLog {
             checkpoint: start.checkpoint,
             checkpoint_members: start.conf_state,
             snapshot_wanted: Cell::new(false),
+            withholds: false,
         }
     }
 
@@ -213,6 +216,11 @@ impl GroupLog {
         self.in_window(index.0).is_some()
     }
 
+    /// While set, Raft takes the entries that a follower lacks for unavailable, and sends nothing.
+    pub fn withhold(&mut self, withholds: bool) {
+        self.withholds = withholds;
+    }
+
     /// Whether Raft asked for a snapshot that the checkpoint cannot give yet; asking clears it.
     pub fn take_snapshot_wanted(&self) -> bool {
         self.snapshot_wanted.replace(false)
@@ -256,13 +264,16 @@ impl Storage for GroupLog {
         low: u64,
         high: u64,
         max_size: impl Into<Option<u64>>,
-        _context: GetEntriesContext,
+        context: GetEntriesContext,
     ) -> raft::Result<Vec<Entry>> {
         if low <= self.start.index {
             return Err(Error::Store(StorageError::Compacted));
         }
         if high > self.last + 1 {
             return Err(Error::Store(StorageError::Unavailable));
+        }
+        if self.withholds && context.can_async() {
+            return Err(Error::Store(StorageError::LogTemporarilyUnavailable));
         }
         let bytes_max = max_size.into().unwrap_or(u64::MAX);
         let mut entries = Vec::new();

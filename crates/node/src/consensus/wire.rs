@@ -12,6 +12,11 @@ use crate::limits::UNCOPIED_ENTRY_BYTES_MIN;
 /// Bytes of an encoded entry without data and context.
 const ENTRY_BYTES_MIN: usize = 1 + 8 + 8 + 4 + 4;
 
+/// Bytes of an encoded entry.
+pub fn entry_len(entry: &Entry) -> usize {
+    ENTRY_BYTES_MIN + entry.data.len() + entry.context.len()
+}
+
 /// Whether a message of this type may travel between nodes.
 pub fn travels(message_type: MessageType) -> bool {
     MESSAGE_TYPES.iter().any(|(_, known)| *known == message_type)

@@ -1,52 +1,83 @@
 //! Messages of durable sessions on their way from the partition's leader to the connection that holds the session.
 //!
-//! Owns: batches per node, the pace of resending and of reading bodies from the disk, and on the receiving side the check that nothing is
-//! missing and nothing comes twice.
+//! Owns: whether a delivery leaves or waits, and on the receiving side the check that nothing is missing and nothing comes twice.
 //! Does not: assign packet identifiers; the partition did.
 //! Invariants: a connection sees its deliveries, and no one else's, without gap and each once, whatever leaders and
 //! links do; one that has lost its session hears of it, however long its node was cut off.
 //! Spec: contract D5, D7, D15.
 
+mod batch;
+mod pace;
+
 use core::time::Duration;
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, VecDeque};
 
 use quorate_codec::ReasonCode;
 use quorate_connection::Deadline;
+use quorate_state::control::REPEATED_MESSAGES_LEVEL;
 use quorate_state::effect::Deliver;
 use quorate_state::partition::Partition;
 use quorate_state::site::Origin;
-use quorate_state::{ConnId, DeliverySeq, GroupId, Incarnation, LogIndex, Message, NodeId, Owner, SessionId};
+use quorate_state::{ConnId, DeliverySeq, GroupId, Incarnation, Message, NodeId, Owner, SessionId};
 
 use super::Node;
 use crate::action::{Action, Note};
 use crate::edge::{ClientEvent, SessionDelivery};
-use crate::limits::DELIVERY_READS_PER_PASS_MAX;
+use crate::limits::{LARGE_DELIVERY_BYTES_MIN, REPEATED_MESSAGE_BYTES_MIN};
 use crate::peer::PeerMessage;
+use crate::send_windows::{Channel, Traffic};
+pub(super) use batch::DeliveryBatch;
+pub(super) use pace::DeliveryPace;
+use pace::Line;
 
 /// How often a connection reports a gap.
 const RESYNC_EVERY: Duration = Duration::from_millis(100);
-
-/// Bytes of messages in one `Deliver` frame.
-const DELIVER_BYTES_MAX: usize = 256 * 1024;
 
 /// Deliveries of a postponed session that are taken from the partition at a time.
 const RESUMED_AT_ONCE: usize = 64;
 
 impl Node {
-    /// As leader: a message is in flight to the owner of its session.
+    /// As leader: a message is in flight to the owner of its session. It does not overtake sessions that wait for the same window.
     pub(super) fn deliver(&mut self, group: GroupId, deliver: Deliver) {
+        let channel = self.channel_of(group, &deliver);
+        let has_room = self.windows.is_open(channel) && !self.pace.is_awaited(channel);
+        self.send_or_postpone(group, deliver, channel, has_room);
+    }
+
+    fn send_or_postpone(&mut self, group: GroupId, deliver: Deliver, channel: Channel, has_room: bool) {
+        let key = (group, deliver.session);
         if self.is_pausing() {
             return;
         }
-        let key = (group, deliver.session);
-        let is_postponed = self.pace.is_postponed(key);
-        if !is_postponed && self.hold_for_standby(group, &deliver) {
-            return;
-        }
-        if is_postponed || !self.may_read(group, &deliver) {
+        if self.pace.is_postponed(key) {
+            self.pace.redirect(key, deliver.owner.node);
             return self.pace.postpone(key, deliver.seq);
         }
+        if self.hold_for_standby(group, &deliver) {
+            return;
+        }
+        if !has_room {
+            self.pace.join(Line::Window(channel), key, deliver.seq);
+        } else if self.may_read(group, &deliver) {
+            self.add_to_batch(group, deliver, channel);
+        } else {
+            self.pace.postpone(key, deliver.seq);
+        }
+    }
+
+    fn channel_of(&self, group: GroupId, deliver: &Deliver) -> Channel {
+        let is_large = !deliver.received
+            && deliver.message.bytes as usize >= LARGE_DELIVERY_BYTES_MIN
+            && self.batched(group, deliver).is_none();
+        (deliver.owner.node, if is_large { Traffic::LargeDeliveries } else { Traffic::SmallDeliveries })
+    }
+
+    /// The message, if the batch for this delivery has it already.
+    fn batched(&self, group: GroupId, deliver: &Deliver) -> Option<&Message> {
+        let Owner { node, incarnation, .. } = Some(deliver.owner).filter(|_| is_worth_repeating(deliver))?;
+        self.deliveries.get(&(node, incarnation, group))?.message(deliver.message)
+    }
+
+    fn add_to_batch(&mut self, group: GroupId, deliver: Deliver, channel: Channel) {
         let identifiers = self
             .groups
             .get(&group)
@@ -55,7 +86,8 @@ impl Node {
             .unwrap_or_default();
         let (mut message, mut origin) = (None, None);
         if !deliver.received {
-            message = self.body(group, deliver.message).and_then(|body| Message::decode(&body).ok());
+            let read = || Message::decode(&self.body(group, deliver.message)?).ok();
+            message = self.batched(group, &deliver).cloned().or_else(read);
             if deliver.tells_origin {
                 origin = self.body(group, Origin::before(deliver.message)).as_ref().and_then(Origin::decode);
             }
@@ -78,12 +110,13 @@ impl Node {
             message,
             leaves_room: false,
         };
-        let bytes = delivery.message.as_ref().map_or(0, |message| message.payload.len()) + 64;
-        let batch =
-            self.deliveries.entry((deliver.owner.node, deliver.owner.incarnation, group)).or_default();
-        batch.bytes += bytes;
-        batch.items.push((deliver.owner.conn, deliver.session, delivery));
-        if batch.bytes >= DELIVER_BYTES_MAX {
+        let may_repeat = is_worth_repeating(&deliver)
+            && self.control().is_some_and(|control| control.level() >= REPEATED_MESSAGES_LEVEL);
+        let Owner { node, incarnation, conn } = deliver.owner;
+        let batch = self.deliveries.entry((node, incarnation, group)).or_default();
+        let bytes = batch.push((conn, deliver.session, delivery), may_repeat.then_some(deliver.message));
+        self.windows.charge(channel, group.0, bytes);
+        if batch.is_full() {
             self.flush_deliveries();
         }
     }
@@ -92,24 +125,44 @@ impl Node {
     fn may_read(&mut self, group: GroupId, deliver: &Deliver) -> bool {
         let index = deliver.message.index;
         let is_in_memory = self.groups.get(&group).is_none_or(|group| group.has_in_memory(index));
-        deliver.received || is_in_memory || self.pace.take_read(group, index)
+        deliver.received
+            || is_in_memory
+            || self.batched(group, deliver).is_some()
+            || self.pace.take_read(group, index)
     }
 
-    /// Goes on with postponed sessions, in turn, as far as the reads of one pass and the step of one turn reach.
+    /// Goes on with postponed sessions, in turn, as far as the send windows, the reads of one pass and the step of one turn reach.
     pub(super) fn resume_deliveries(&mut self) {
-        self.pace.reads = 0;
-        while let Some(((group, session), from)) = self.pace.next() {
-            let mut from = Some(from);
-            while let Some(seq) = from.filter(|_| !self.pace.is_postponed((group, session))) {
-                let some: Vec<Deliver> = self.read_led(group, |partition| {
-                    partition.inflight_of_session(session, seq).take(RESUMED_AT_ONCE).collect()
-                });
-                self.pace.step_left = self.pace.step_left.saturating_sub(some.len() as u64);
-                from = some.last().map(|last| DeliverySeq(last.seq.0 + 1));
-                some.into_iter().for_each(|deliver| self.deliver(group, deliver));
+        self.pace.begin_pass();
+        while let Some((line, (group, session), from)) = self.pace.next() {
+            // Even behind a closed window, a line moves as long as its sessions want messages that are batched already.
+            let first = self.read_led(group, |partition| partition.inflight_of_session(session, from).next());
+            let channel = first.map(|first| self.channel_of(group, &first));
+            if channel.is_some_and(|channel| line == Line::Window(channel) && !self.windows.is_open(channel))
+            {
+                self.pace.block(line, (group, session), from);
+            } else {
+                self.resume_session(group, session, from);
             }
-            if !self.pace.is_postponed((group, session)) {
-                self.forget_confirmed(group, session);
+        }
+    }
+
+    fn resume_session(&mut self, group: GroupId, session: SessionId, mut from: DeliverySeq) {
+        loop {
+            let some: Vec<Deliver> = self.read_led(group, |partition| {
+                partition.inflight_of_session(session, from).take(RESUMED_AT_ONCE).collect()
+            });
+            if some.is_empty() {
+                return self.forget_confirmed(group, session);
+            }
+            for deliver in some {
+                from = DeliverySeq(deliver.seq.0 + 1);
+                self.pace.count_delivery();
+                let channel = self.channel_of(group, &deliver);
+                self.send_or_postpone(group, deliver, channel, self.windows.is_open(channel));
+                if self.pace.is_postponed((group, session)) {
+                    return;
+                }
             }
         }
     }
@@ -122,7 +175,10 @@ impl Node {
             if node == self.id {
                 self.deliver_here(self.id, group, incarnation, batch.items);
             } else {
-                self.send(node, PeerMessage::Deliver { group, incarnation, items: batch.items });
+                self.send(
+                    node,
+                    PeerMessage::Deliver { group, incarnation, items: batch.items, repeats: batch.repeats },
+                );
             }
         }
     }
@@ -205,6 +261,7 @@ impl Node {
         for first in
             self.read_led(group, |partition| partition.oldest_inflight_of(node, since).collect::<Vec<_>>())
         {
+            self.pace.redirect((group, first.session), node);
             self.pace.postpone((group, first.session), first.seq);
         }
         // They lost their sessions while nobody could tell them, and would stay connected and get nothing.
@@ -226,73 +283,6 @@ impl Node {
     }
 }
 
-/// Deliveries gathered for one node.
-#[derive(Debug, Default)]
-pub(super) struct DeliveryBatch {
-    bytes: usize,
-    items: Vec<(ConnId, SessionId, SessionDelivery)>,
-}
-
-type SessionKey = (GroupId, SessionId);
-
-/// Spreads deliveries over turns, so that a worker does not miss the renewal of its lease. A resumed session may have 16,384 messages in
-/// flight, each in an entry of its own on the disk, and a new leader resends the windows of all its sessions.
-#[derive(Debug, Default)]
-pub(super) struct DeliveryPace {
-    /// Entries read in this pass.
-    reads: usize,
-    /// Postponed deliveries that this turn may still send. The session that uses them up is finished.
-    step_left: u64,
-    /// Further messages of this entry come from the reader's cache.
-    last_read: Option<(GroupId, LogIndex)>,
-    /// The first delivery of each session that was not sent. The partition has it and all after it.
-    postponed: BTreeMap<SessionKey, DeliverySeq>,
-    /// The same sessions, longest waiting first.
-    line: VecDeque<SessionKey>,
-}
-
-impl DeliveryPace {
-    pub(super) fn begin_turn(&mut self, step: u64) {
-        self.step_left = step;
-    }
-
-    pub(super) fn has_work(&self) -> bool {
-        !self.line.is_empty()
-    }
-
-    fn is_postponed(&self, session: SessionKey) -> bool {
-        self.postponed.contains_key(&session)
-    }
-
-    /// A new connection counts from 1 again, and a resync goes back: the lower number covers both.
-    pub(super) fn postpone(&mut self, session: SessionKey, seq: DeliverySeq) {
-        match self.postponed.entry(session) {
-            Entry::Occupied(mut first) => *first.get_mut() = seq.min(*first.get()),
-            Entry::Vacant(place) => {
-                place.insert(seq);
-                self.line.push_back(session);
-            }
-        }
-    }
-
-    fn take_read(&mut self, group: GroupId, index: LogIndex) -> bool {
-        if self.last_read == Some((group, index)) {
-            return true;
-        }
-        if self.reads >= DELIVERY_READS_PER_PASS_MAX {
-            return false;
-        }
-        self.reads += 1;
-        self.last_read = Some((group, index));
-        true
-    }
-
-    /// Takes the next session out of the line, if this pass has room for it.
-    fn next(&mut self) -> Option<(SessionKey, DeliverySeq)> {
-        if self.reads >= DELIVERY_READS_PER_PASS_MAX || self.step_left == 0 {
-            return None;
-        }
-        let session = self.line.pop_front()?;
-        self.postponed.remove_entry(&session)
-    }
+fn is_worth_repeating(deliver: &Deliver) -> bool {
+    !deliver.received && deliver.message.bytes as usize >= REPEATED_MESSAGE_BYTES_MIN
 }

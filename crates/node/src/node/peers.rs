@@ -30,7 +30,7 @@ impl Node {
             PeerMessage::StreamReject { group, stream, expected, leader } => {
                 self.stream_rejected(from, group, stream, expected, leader, now);
             }
-            PeerMessage::Deliver { group, incarnation, items } => {
+            PeerMessage::Deliver { group, incarnation, items, .. } => {
                 self.deliver_here(from, group, incarnation, items)
             }
             PeerMessage::Resync { group, session, from: seq } => {
@@ -146,6 +146,12 @@ impl Node {
             group.peer_unreachable(peer);
             group.leader_lost(peer, limits::TICK * rank, now);
         }
+    }
+
+    pub(super) fn link_drained(&mut self, peer: NodeId) {
+        self.windows.drained(peer);
+        self.pace.unblock(peer);
+        self.groups.wake_all();
     }
 
     /// What was underway to or from the peer is lost: streams go back, the peer is told again.

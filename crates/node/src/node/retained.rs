@@ -24,6 +24,7 @@ use super::retained_bounds::Bounds;
 use crate::edge::ClientEvent;
 use crate::limits::{RETAINED_READERS_MAX, RETAINED_STALL_MAX};
 use crate::peer::{PeerMessage, RetainedFound, RetainedMessage};
+use crate::send_windows::SendWindows;
 use answers::Questions;
 pub(super) use answers::Wanted;
 use reads::{Asks, Question, Reads};
@@ -113,8 +114,8 @@ impl RetainedReads {
     }
 
     /// Whether there are questions that can be answered now, or asked, or SUBACKs that may leave.
-    pub(super) fn has_work(&self) -> bool {
-        self.questions.has_work() || self.line_moves() || self.freed
+    pub(super) fn has_work(&self, windows: &SendWindows) -> bool {
+        self.questions.has_work(windows) || self.line_moves() || self.freed
     }
 
     fn line_moves(&self) -> bool {

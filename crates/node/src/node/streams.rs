@@ -18,6 +18,7 @@ use super::clients::Op;
 use crate::action::{Action, Note};
 use crate::consensus::group::Group;
 use crate::peer::PeerMessage;
+use crate::send_windows::Traffic;
 use crate::stream::{NodeStream, Offer, OutboxStream, Piece, Report, SEND_BYTES_MAX};
 
 impl Node {
@@ -151,15 +152,17 @@ impl Node {
 
     pub(super) fn send_streams(&mut self, now: Duration) {
         let stream_id = self.stream_id();
-        let targets: Vec<(GroupId, NodeId)> = self
+        let mut targets: Vec<(GroupId, NodeId)> = self
             .streams
             .iter()
             .filter(|(_, stream)| stream.holds_commands())
             .filter_map(|(group, _)| self.stream_leader(*group).map(|leader| (*group, leader)))
             .collect();
+        targets.sort_unstable_by_key(|&(group, leader)| self.stream_rank(leader, group, stream_id));
         for (group, leader) in targets {
-            while let Some(piece) =
-                self.streams.get_mut(&group).and_then(|stream| stream.next_piece(leader, now))
+            while self.may_stream(leader, group, stream_id)
+                && let Some(piece) =
+                    self.streams.get_mut(&group).and_then(|stream| stream.next_piece(leader, now))
             {
                 self.send_piece(leader, group, stream_id, piece);
             }
@@ -167,8 +170,23 @@ impl Node {
         self.send_outboxes(now);
     }
 
+    /// Whether the link to a group's leader takes another piece. Control never waits for a send window.
+    fn may_stream(&self, leader: NodeId, group: GroupId, stream: StreamId) -> bool {
+        group == CONTROL || self.windows.is_open((leader, traffic_of(group, stream).0))
+    }
+
+    /// Sorts streams so that those on one link take turns.
+    fn stream_rank(&self, leader: NodeId, group: GroupId, stream: StreamId) -> (bool, u64) {
+        let (traffic, source) = traffic_of(group, stream);
+        self.windows.rank((leader, traffic), source)
+    }
+
     fn send_piece(&mut self, leader: NodeId, group: GroupId, stream: StreamId, piece: Piece) {
         let Piece { first, confirmed, commands } = piece;
+        if group != CONTROL {
+            let (traffic, source) = traffic_of(group, stream);
+            self.windows.charge((leader, traffic), source, commands.iter().map(Bytes::len).sum());
+        }
         self.send(leader, PeerMessage::StreamAppend { group, stream, first, confirmed, commands });
     }
 
@@ -179,8 +197,15 @@ impl Node {
             outbox.is_drained = last.is_none_or(|last| last <= outbox.applied());
             unapplied.extend((!outbox.is_drained).then_some((from, to)));
         }
-        for (from, to) in unapplied {
-            let Some(leader) = self.reachable_leader(to) else { continue };
+        let reachable =
+            unapplied.into_iter().filter_map(|(from, to)| Some((from, to, self.reachable_leader(to)?)));
+        let mut reachable: Vec<(GroupId, GroupId, NodeId)> = reachable.collect();
+        reachable
+            .sort_unstable_by_key(|&(from, to, leader)| self.stream_rank(leader, to, StreamId::Group(from)));
+        for (from, to, leader) in reachable {
+            if !self.may_stream(leader, to, StreamId::Group(from)) {
+                continue;
+            }
             let Some(outbox) = self.outboxes.get_mut(&(from, to)) else { continue };
             let Some(group) = self.groups.get(&from) else { continue };
             // An earlier leader may have got further. A deposed leader of `to` that asks for those commands must not be answered in a loop.
@@ -232,13 +257,18 @@ impl Node {
     pub(super) fn streams_waiting(&self, now: Duration) -> bool {
         let own = self.streams.iter().any(|(group, stream)| {
             stream.holds_commands()
-                && self.stream_leader(*group).is_some_and(|leader| stream.has_unsent(leader, now))
+                && self.stream_leader(*group).is_some_and(|leader| {
+                    stream.has_unsent(leader, now) && self.may_stream(leader, *group, self.stream_id())
+                })
         });
         own || self.outboxes.iter().filter(|(_, outbox)| !outbox.is_drained).any(|((from, to), outbox)| {
             let Some(machine) = self.groups.get(from).map(Group::machine) else { return false };
             let last = outbox.last_due(machine.outbox_last(*to), machine.outbox_awaited(*to));
             outbox.applied() < last
-                && self.reachable_leader(*to).is_some_and(|leader| outbox.has_unsent(leader, last, now))
+                && self.reachable_leader(*to).is_some_and(|leader| {
+                    outbox.has_unsent(leader, last, now)
+                        && self.may_stream(leader, *to, StreamId::Group(*from))
+                })
         })
     }
 
@@ -394,7 +424,7 @@ impl Node {
                 let lost = self.losses.unproposed.drain(..);
                 news.extend(lost.map(|(node, incarnation)| LeaderCommand::NodeLost { node, incarnation }));
             }
-            let Err(kept) = group.propose(news, step, now) else { continue };
+            let Err(kept) = group.propose(news, step, &mut self.windows, now) else { continue };
             for command in kept {
                 match command {
                     LeaderCommand::OutboxApplied { to, .. } => {
@@ -409,6 +439,14 @@ impl Node {
                 }
             }
         }
+    }
+}
+
+/// The send window of a stream into a group, and the stream's number among the sources there.
+fn traffic_of(group: GroupId, stream: StreamId) -> (Traffic, u64) {
+    match stream {
+        StreamId::Node(..) => (Traffic::Commands, group.0.into()),
+        StreamId::Group(from) => (Traffic::Outboxes, u64::from(from.0) << 32 | u64::from(group.0)),
     }
 }
 

@@ -42,6 +42,7 @@ mod rest;
 mod retained;
 mod retained_flush;
 mod route_sweep;
+mod send_windows;
 mod shares;
 mod takeover;
 mod transfer;
@@ -130,6 +131,10 @@ struct World {
     up: Vec<(NodeId, NodeId, Incarnation)>,
     /// Frames between nodes, by kind.
     frames: BTreeMap<u8, usize>,
+    /// Bytes sent from one node to another.
+    sent_bytes: BTreeMap<(NodeId, NodeId), usize>,
+    /// Links that do not report that they have drained, and whether their sender has asked.
+    slow: BTreeMap<(NodeId, NodeId), bool>,
     /// What nodes handed over directly, by payload.
     handed_over: Vec<Bytes>,
     /// Questions for hand-overs that wait for the test; `None` while all are answered at once.
@@ -241,6 +246,8 @@ impl World {
             led: Vec::new(),
             up: Vec::new(),
             frames: BTreeMap::new(),
+            sent_bytes: BTreeMap::new(),
+            slow: BTreeMap::new(),
             handed_over: Vec::new(),
             followed: None,
             elsewhere: BTreeMap::new(),
@@ -282,8 +289,13 @@ impl World {
                     let mut frame = BytesMut::new();
                     message.encode(&mut frame);
                     *self.frames.entry(frame[1]).or_default() += 1;
+                    *self.sent_bytes.entry((id, to)).or_default() += frame.len();
                     self.network.push_back((id, to, PeerMessage::decode(frame.freeze()).unwrap()));
                 }
+                Action::AwaitLink(to) => match self.slow.get_mut(&(id, to)) {
+                    Some(has_asked) => assert!(!std::mem::replace(has_asked, true), "asked twice"),
+                    None => later.push(Event::LinkDrained(to)),
+                },
                 Action::Persist { ticket, records, .. } => {
                     member.log.write(&records);
                     for record in &records {
@@ -537,6 +549,10 @@ fn subscription(filter: &str) -> SubscribeFilter {
 }
 
 fn publish_command(number: u64, topic: &str, retain: bool) -> Bytes {
+    publish_command_with(number.to_string(), topic, retain)
+}
+
+fn publish_command_with(payload: String, topic: &str, retain: bool) -> Bytes {
     let message = Message {
         topic: TopicName::new(text(topic)).unwrap(),
         qos: QoS::AtLeastOnce,
@@ -544,7 +560,7 @@ fn publish_command(number: u64, topic: &str, retain: bool) -> Bytes {
         expiry_s: None,
         publisher: 0,
         properties: Bytes::new(),
-        payload: Bytes::from(number.to_string()),
+        payload: payload.into(),
     };
     let command = Command::Publish { message, store_retained: retain, fan_out: true };
     let mut encoded = BytesMut::new();
@@ -748,7 +764,7 @@ fn deliveries_for_a_connection_of_an_earlier_incarnation_reach_nobody() {
         leaves_room: false,
     };
     let items = vec![(ConnId(7), quorate_state::SessionId(1), delivery)];
-    let deliver = PeerMessage::Deliver { group, incarnation: Incarnation(0), items };
+    let deliver = PeerMessage::Deliver { group, incarnation: Incarnation(0), items, repeats: Vec::new() };
     world.event(NodeId(1), Event::Peer(NodeId(2), deliver));
     world.drain();
     assert_eq!(world.delivered(1, 7), Vec::<String>::new());

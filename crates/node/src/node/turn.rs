@@ -16,6 +16,7 @@ use crate::consensus::group::Group;
 use crate::consensus::wire;
 use crate::limits;
 use crate::peer::PeerMessage;
+use crate::send_windows::Traffic;
 
 impl Node {
     /// Does what the events of this batch made possible. What is left when that takes long is for the next turn: see
@@ -33,6 +34,7 @@ impl Node {
             self.send_streams(now);
             self.request_awaited_lease(now);
             self.deliver_to_self(now);
+            self.replicate();
             self.propose(now);
             self.turn_site(now);
             self.start_rounds();
@@ -41,6 +43,8 @@ impl Node {
             self.collect(now);
             self.tell_time_news();
             self.finish_pass(now);
+            // A change of membership may have added a follower, or an entry.
+            self.replicate();
             self.is_settled = !self.has_work_for_a_pass();
             if self.is_settled {
                 // The other site is fed from entries that are applied.
@@ -57,6 +61,19 @@ impl Node {
         self.connections.unrouted_is_due = !self.connections.unrouted.is_empty();
         self.tell_granted();
         self.emit();
+    }
+
+    /// Serves the followers that are behind. This comes before new entries, which could otherwise take every window.
+    fn replicate(&mut self) {
+        let behind =
+            self.groups.awake().flat_map(|group| group.followers_behind().map(|to| (group.id(), to)));
+        let mut behind: Vec<(GroupId, NodeId)> = behind.collect();
+        behind.sort_unstable_by_key(|&(id, to)| (to, self.windows.rank((to, Traffic::Entries), id.0)));
+        for (id, to) in behind {
+            if let Some(group) = self.groups.get_mut(&id) {
+                group.replicate(to, &mut self.windows);
+            }
+        }
     }
 
     /// Takes what Raft has ready, from control first, and from the partitions in rotation.
@@ -93,7 +110,7 @@ impl Node {
             || self.connections.subscribes.has_work()
             || self.flushes.has_work()
             || self.retained_bounds.has_ready()
-            || self.retained.has_work()
+            || self.retained.has_work(&self.windows)
             || self.pace.has_work()
             || self.site_has_work()
     }
@@ -251,6 +268,9 @@ impl Node {
             }
         }
         self.turn.messages = messages;
+        while let Some(peer) = self.windows.next_to_await() {
+            self.actions.push_back(Action::AwaitLink(peer));
+        }
         let (records, sync) = (std::mem::take(&mut self.turn.records), std::mem::take(&mut self.turn.sync));
         if !records.is_empty() || sync {
             if sync {

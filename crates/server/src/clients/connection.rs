@@ -295,7 +295,7 @@ impl ConnectionTask {
             if let Err(error) = self.write_what_fits() {
                 // The node hears of it as of any other end. Otherwise it would take the connection for open, and the next one of
                 // this client would wait for its end.
-                self.client.output().clear();
+                *self.client.output() = BytesMut::new();
                 self.progressed(Err(error));
                 self.carry_out().await;
             }
@@ -339,7 +339,8 @@ impl ConnectionTask {
         let (mailbox, login) = (&self.mailbox, &mut self.login);
         let mut room =
             lacks.map(|bytes| Box::pin(self.shared.large_packets.reserve(bytes, &mut self.reserved)));
-        let mut socket = self.transport.turn(read, &mut self.input, self.client.output());
+        let output = next_output(&mut self.client, &self.transport);
+        let mut socket = self.transport.turn(read, &mut self.input, output);
         // News that never ends must not keep the thread from other tasks.
         cooperative(poll_fn(move |context| {
             if mailbox.poll_arrival(context).is_ready() {
@@ -367,7 +368,7 @@ impl ConnectionTask {
     }
 
     fn reading(&mut self) -> Reading {
-        if self.client.output().len() >= CLIENT_OUTPUT_BYTES_MAX {
+        if self.client.output_bytes() >= CLIENT_OUTPUT_BYTES_MAX {
             Reading::Blocked
         } else if self.client.wants_read() {
             Reading::Open
@@ -513,8 +514,7 @@ impl ConnectionTask {
 
     fn handle_events(&mut self, events: Vec<ClientEvent>) {
         if !events.is_empty() {
-            // A buffer that grows with each message is copied again and again.
-            self.client.output().reserve(events.iter().map(delivery_bytes).sum());
+            self.client.reserve_output(&events);
             let accepted_before = self.accepted;
             let (client, out, metrics) = (&mut self.client, self.out.get(), &self.shared.metrics);
             let (accepted, publishes) = (&mut self.accepted, &mut self.publishes);
@@ -757,12 +757,14 @@ impl ConnectionTask {
 
     /// Writes without waiting what the socket takes.
     fn write_what_fits(&mut self) -> io::Result<()> {
-        if self.client.output().is_empty() {
-            return Ok(());
+        let mut takes_more = true;
+        while takes_more && self.client.output_bytes() > 0 {
+            let output = next_output(&mut self.client, &self.transport);
+            let written = self.transport.write_now(output)?;
+            takes_more = output.is_empty();
+            self.shared.metrics.client_bytes_out.add_len(written);
+            self.count_moved(written);
         }
-        let written = self.transport.write_now(self.client.output())?;
-        self.shared.metrics.client_bytes_out.add_len(written);
-        self.count_moved(written);
         Ok(())
     }
 
@@ -815,8 +817,14 @@ impl ConnectionTask {
             // If the cluster cannot apply it now, it will: the socket need not wait for that.
             let _ = timeout(CLIENT_CLOSE_TIMEOUT, self.session_ended()).await;
         }
-        let (transport, output) = (&mut self.transport, self.client.output());
-        timeout(CLIENT_CLOSE_TIMEOUT, transport.finish(output)).await.unwrap_or(Ok(()))
+        timeout(CLIENT_CLOSE_TIMEOUT, self.write_rest()).await.unwrap_or(Ok(()))
+    }
+
+    async fn write_rest(&mut self) -> io::Result<()> {
+        while next_output(&mut self.client, &self.transport).len() < self.client.output_bytes() {
+            self.transport.turn(0, &mut self.input, self.client.output_piece()).await?;
+        }
+        self.transport.finish(self.client.output()).await
     }
 
     /// Waits until the session's partition has applied what the client asked for before its DISCONNECT.
@@ -827,17 +835,14 @@ impl ConnectionTask {
     }
 }
 
-/// About how much output an event makes, if it delivers a message of the session.
-fn delivery_bytes(event: &ClientEvent) -> usize {
-    /// The packet's header, and the properties that a delivery usually adds.
-    const FRAMING_BYTES: usize = 16;
-    let ClientEvent::Deliver(delivery) = event else { return 0 };
-    delivery.message.as_ref().map_or(0, |message| message.encoded_len() + FRAMING_BYTES)
+/// The bytes that the transport is to write next.
+fn next_output<'a>(client: &'a mut Client, transport: &Transport) -> &'a mut BytesMut {
+    if transport.is_framed() { client.output() } else { client.output_piece() }
 }
 
 /// Whether direct deliveries are taken out of the mailbox now.
 fn takes_direct(client: &mut Client) -> bool {
-    client.output().len() < CLIENT_OUTPUT_BYTES_MAX && client.wants_direct()
+    client.output_bytes() < CLIENT_OUTPUT_BYTES_MAX && client.wants_direct()
 }
 
 #[cfg(test)]

@@ -50,8 +50,8 @@ use crate::net::tls::{PeerTls, check_name};
 pub use error::PeerError;
 pub use frame_queue::FrameQueue;
 pub use incoming::Incoming;
-pub use lane::Urgency;
 use lane::{Lane, QueueFull};
+pub use lane::{QueueLimits, Urgency};
 use remote_task::RemoteTask;
 use socket::PeerSocket;
 
@@ -280,7 +280,7 @@ pub struct Links {
     stopped: watch::Sender<bool>,
     runtime: Handle,
     raft_reader: Handle,
-    outgoing_bytes_max: usize,
+    queue_limits: QueueLimits,
 }
 
 impl Links {
@@ -291,7 +291,7 @@ impl Links {
         receiver: Arc<dyn LinkReceiver>,
         runtime: Handle,
         raft_reader: Handle,
-        outgoing_bytes_max: usize,
+        queue_limits: QueueLimits,
     ) -> Arc<Self> {
         Arc::new(Links {
             local,
@@ -303,7 +303,7 @@ impl Links {
             stopped: watch::Sender::new(false),
             runtime,
             raft_reader,
-            outgoing_bytes_max,
+            queue_limits,
         })
     }
 
@@ -354,8 +354,8 @@ impl Links {
                 id: place.id,
                 incarnation: AtomicU64::new(0),
                 dead: AtomicU64::new(0),
-                raft: Lane::new(LinkKind::Raft, self.outgoing_bytes_max),
-                routing: Lane::new(LinkKind::Routing, self.outgoing_bytes_max),
+                raft: Lane::new(LinkKind::Raft, self.queue_limits.raft),
+                routing: Lane::new(LinkKind::Routing, self.queue_limits.routing),
                 dial_now: [Notify::new(), Notify::new()],
                 broke: Notify::new(),
                 dialled_by_us: own.name < place.name,
@@ -415,6 +415,14 @@ impl Links {
     /// Queues a message on the raft link. False: the link is down or full, and the message is lost.
     pub fn send(&self, to: NodeId, urgency: Urgency, encode: impl FnOnce(&mut FrameQueue)) -> bool {
         self.peers.read().get(&to).is_some_and(|peer| peer.raft.push(urgency, encode))
+    }
+
+    /// Calls `tell` once little waits on the raft link, or the link is gone. It must not call back.
+    pub fn when_drained(&self, to: NodeId, tell: impl FnOnce() + Send + 'static) {
+        match self.peers.read().get(&to) {
+            Some(peer) => peer.raft.when_drained(tell),
+            None => tell(),
+        }
     }
 
     /// Queues a message on the routing link; it waits there while the link is down. False: the queue is full.

@@ -66,6 +66,11 @@ impl Transport {
         }
     }
 
+    /// Whether each write becomes a message. Simple clients expect whole packets in one.
+    pub fn is_framed(&self) -> bool {
+        matches!(self, Transport::WebSocket(_) | Transport::Pipe(_))
+    }
+
     /// Writes what the socket takes at once.
     pub fn write_now(&mut self, output: &mut BytesMut) -> io::Result<usize> {
         match self {

@@ -6,6 +6,7 @@
 //! Limits: see the table in docs/limits.md.
 
 use quorate_node::node::MemoryShares;
+use quorate_node::send_windows::Traffic;
 
 use crate::limits::{
     DIRECT_QUEUE_BYTES_MAX, MAILBOX_DIRECT_BYTES_MAX, PEER_INBOX_BYTES_MAX, PEER_OUTGOING_BYTES_MAX,
@@ -76,6 +77,11 @@ impl MemoryBudget {
         self.part_in_memory(16, 16 * MIB, PEER_OUTGOING_BYTES_MAX)
     }
 
+    /// The same on a raft link, when packets of so many bytes are configured. Each send window may be overdrawn by one.
+    pub fn raft_outgoing_bytes(self, configured: u32) -> usize {
+        self.peer_outgoing_bytes() + Traffic::KINDS * self.packet_bytes(configured) as usize
+    }
+
     /// What peers have sent and the worker has not taken.
     pub fn peer_inbox_bytes(self) -> usize {
         self.part_in_memory(16, 16 * MIB, PEER_INBOX_BYTES_MAX)
@@ -89,6 +95,7 @@ impl MemoryBudget {
             streams_bytes_max: self.part_in_memory(16, 8 * MIB, usize::MAX),
             entries_bytes_max: self.part_in_memory(256, MIB / 4, most.entries_bytes_max),
             uncommitted_bytes_max: self.part(64, 2 * MIB, most.uncommitted_bytes_max),
+            send_window_bytes: self.part_in_memory(256, MIB, most.send_window_bytes),
         }
     }
 }

@@ -23,7 +23,7 @@ use crate::disk::founding::{Founding, Settings, text};
 use crate::inbox::Inbox;
 use crate::inbox::question::Question;
 use crate::net::hello::{Hello, LinkKind};
-use crate::net::peer::{Links, Local, PeerPlace};
+use crate::net::peer::{Links, Local, PeerPlace, QueueLimits};
 use crate::net::tls::PeerTls;
 use crate::peers::certificates::{self, PeerCertificates};
 use crate::peers::receiver::PeerReceiver;
@@ -201,7 +201,10 @@ impl Network {
                     receiver.clone(),
                     started.handle().clone(),
                     worker_runtime.handle().clone(),
-                    budget.peer_outgoing_bytes(),
+                    QueueLimits {
+                        raft: budget.raft_outgoing_bytes(config.limits.packet_bytes_max),
+                        routing: budget.peer_outgoing_bytes(),
+                    },
                 );
                 let failed = |source| ListenerError::Bind { bind: peer.bind.into(), source };
                 links.listen(started.adopt(listener).map_err(failed)?);

@@ -329,6 +329,14 @@ impl Worker {
                     self.context.metrics.peer_messages_lost.add(1);
                 }
             }
+            Action::AwaitLink(peer) => {
+                let inbox = self.context.inbox.clone();
+                let tell = move || inbox.report(Event::LinkDrained(peer));
+                match &self.context.links {
+                    Some(links) => links.when_drained(peer, tell),
+                    None => tell(),
+                }
+            }
             Action::SendBehindForwards(to, message) => {
                 let encode = |out: &mut _| message.encode(out);
                 if !self.context.links.as_ref().is_some_and(|links| links.forward(to, encode)) {

@@ -113,7 +113,11 @@ impl Sites {
             seed,
             copies_per_step_max: crate::features::copies_per_step_max(seed),
             // So little that entries and bodies are read from the disk.
-            memory: MemoryShares { entries_bytes_max: 4096, ..MemoryShares::default() },
+            memory: MemoryShares {
+                entries_bytes_max: 4096,
+                send_window_bytes: crate::features::send_window_bytes(seed),
+                ..MemoryShares::default()
+            },
             site: Some(SiteConfig {
                 name: text(NAMES[site]),
                 has_arbiter: true,
@@ -230,6 +234,7 @@ impl Sites {
                 message.encode(&mut bytes);
                 self.send(place, first + to.0 as usize - 1, bytes.freeze());
             }
+            Action::AwaitLink(peer) => self.report(place, Event::LinkDrained(peer)),
             Action::SendSite(to, message) => {
                 if let SiteMessage::Fetch { group, after } = &message {
                     process.fetched.insert(*group, LogIndex(after.position.0 + 1));

@@ -456,6 +456,7 @@ impl World {
             copies_per_step_max: crate::features::copies_per_step_max(seed),
             memory: MemoryShares {
                 entries_bytes_max: self.features.cache_bytes as usize,
+                send_window_bytes: crate::features::send_window_bytes(seed),
                 ..MemoryShares::default()
             },
             site: None,

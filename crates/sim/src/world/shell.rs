@@ -209,6 +209,11 @@ impl World {
                 };
                 self.send_frame(place, process, to, Lane::Raft, frame.freeze(), lossy);
             }
+            Action::AwaitLink(peer) => {
+                self.history.marks.hit(Mark::LinkAwaited);
+                let after = self.random.micros(10, 10_000);
+                self.schedule(after, Occurrence::LinkDrained(place, process.generation, peer));
+            }
             Action::SendBehindForwards(to, message) => self.forward(place, process, to, &message),
             Action::Persist { ticket, mut records, sync } => {
                 if self.mutant == Some(Mutant::VoteNotPersisted) {
@@ -388,6 +393,9 @@ impl World {
         match message {
             PeerMessage::Raft(_, message) if message.get_msg_type() as i32 == RAFT_TIMEOUT_NOW => {
                 self.history.marks.hit(Mark::LeaderTransfer);
+            }
+            PeerMessage::Deliver { repeats, .. } if !repeats.is_empty() => {
+                self.history.marks.hit(Mark::MessageRepeated)
             }
             PeerMessage::StreamReject { .. } => self.history.marks.hit(Mark::StreamRewound),
             PeerMessage::StreamAppend { commands, .. } => {

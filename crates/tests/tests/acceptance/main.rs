@@ -12,6 +12,7 @@ mod bridges_amqp;
 mod bridges_import;
 mod bridges_mqtt;
 mod bridges_webhook;
+mod bulk;
 mod disk_full;
 mod flips;
 mod flows;

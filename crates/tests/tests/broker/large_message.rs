@@ -17,3 +17,17 @@ fn message_of_three_megabytes_arrives_intact() {
         }
     }
 }
+
+#[test]
+fn more_than_a_send_window_arrives_intact_at_subscribers_that_read_late() {
+    let payload = |number: u8| -> Vec<u8> { (number..=250).cycle().take(3_000_000).collect() };
+    let cluster = Cluster::start("large-burst", 3).unwrap();
+    let connect = |place, session| Raw::connect(cluster.node(place).mqtt_port, &session).unwrap().0;
+    let mut fleet = [0, 1, 2].map(|place| connect(place, Connect::durable(&format!("device-{place}"))));
+    fleet.iter_mut().for_each(|device| device.subscribe("firmware").unwrap());
+    let mut publisher = connect(0, Connect::transient("backend"));
+    (0..4).for_each(|number| publisher.publish_acked("firmware", &payload(number), false).unwrap());
+    for expected in (0..4).map(payload) {
+        assert!(fleet.iter_mut().all(|device| device.receive().unwrap().payload == expected));
+    }
+}

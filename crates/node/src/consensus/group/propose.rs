@@ -9,11 +9,12 @@ use bytes::Bytes;
 use quorate_state::command::LeaderCommand;
 use quorate_state::field::Field;
 use quorate_state::site::Step;
-use quorate_state::{BatchBuilder, CONTROL, NodeId};
-use raft::eraftpb::{ConfChangeV2, Entry, Message, MessageType};
+use quorate_state::{BatchBuilder, CONTROL};
+use raft::eraftpb::{ConfChangeV2, Entry};
 
 use super::Group;
 use crate::consensus::membership;
+use crate::send_windows::SendWindows;
 use crate::stream::Intake;
 use crate::{copies, limits};
 
@@ -48,6 +49,7 @@ impl Group {
         &mut self,
         leader_commands: Vec<LeaderCommand>,
         step: u64,
+        windows: &mut SendWindows,
         now: Duration,
     ) -> Result<(), Vec<LeaderCommand>> {
         if !self.may_propose(now) {
@@ -86,7 +88,9 @@ impl Group {
             builder.leader(command.clone());
         }
         let entry = Entry { data: builder.finish(), ..Entry::default() };
-        if self.raw.step(proposal(self.me, vec![entry])).is_err() {
+        let is_taken = self.append(vec![entry], windows);
+        let Some(leading) = self.leading.as_mut() else { return Err(leader_commands) };
+        if !is_taken {
             // Dropped: too much is uncommitted, or leadership is going. Senders go back to what was applied.
             leading.intake = Intake::default();
             self.refused_at = Some(now);
@@ -97,7 +101,12 @@ impl Group {
     }
 
     /// Proposes entries that concern sites, each with its data; false if there is no room for them now.
-    pub fn propose_steps(&mut self, steps: impl IntoIterator<Item = (Step, Bytes)>, now: Duration) -> bool {
+    pub fn propose_steps(
+        &mut self,
+        steps: impl IntoIterator<Item = (Step, Bytes)>,
+        windows: &mut SendWindows,
+        now: Duration,
+    ) -> bool {
         if !self.may_propose(now) {
             return false;
         }
@@ -106,7 +115,7 @@ impl Group {
             context: step.to_bytes(),
             ..Entry::default()
         });
-        let is_taken = self.raw.step(proposal(self.me, entries.collect())).is_ok();
+        let is_taken = self.append(entries.collect(), windows);
         if !is_taken {
             self.refused_at = Some(now);
         }
@@ -118,12 +127,4 @@ impl Group {
         let pending = self.raw.raft.has_pending_conf();
         !pending && self.raw.propose_conf_change(membership::encode(change), change.clone()).is_ok()
     }
-}
-
-fn proposal(me: NodeId, entries: Vec<Entry>) -> Message {
-    let mut message = Message::default();
-    message.set_msg_type(MessageType::MsgPropose);
-    message.from = me.0;
-    message.set_entries(entries.into());
-    message
 }

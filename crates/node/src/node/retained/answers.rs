@@ -21,6 +21,7 @@ use crate::limits::{
 use crate::node::Node;
 use crate::node::retained_bounds::NOTHING_RETAINED;
 use crate::peer::{PeerMessage, RetainedFound, RetainedMessage, RetainedRoom, RetainedWish};
+use crate::send_windows::{SendWindows, Traffic};
 
 /// What is asked.
 #[derive(Debug)]
@@ -59,6 +60,8 @@ pub(super) struct Questions {
     rounds: BTreeMap<GroupId, Round>,
     /// To be answered.
     proven: VecDeque<(GroupId, Asker, Wanted)>,
+    /// To be answered when the send window to their node opens. One that is asked again meanwhile is answered once.
+    parked: BTreeMap<NodeId, BTreeMap<u64, (GroupId, Wanted)>>,
 }
 
 impl Questions {
@@ -66,10 +69,32 @@ impl Questions {
         self.waiting.remove(&group);
         self.rounds.remove(&group);
         self.proven.retain(|(of, ..)| *of != group);
+        self.parked.values_mut().for_each(|parked| parked.retain(|_, (of, _)| *of != group));
     }
 
-    pub(super) fn has_work(&self) -> bool {
-        !self.proven.is_empty()
+    pub(super) fn has_work(&self, windows: &SendWindows) -> bool {
+        !self.proven.is_empty() || self.unparkable(windows).is_some()
+    }
+
+    /// A node with parked questions and an open window.
+    fn unparkable(&self, windows: &SendWindows) -> Option<NodeId> {
+        let waiting = self.parked.iter().filter(|(_, parked)| !parked.is_empty());
+        waiting.map(|(node, _)| *node).find(|node| windows.is_open((*node, Traffic::Retained)))
+    }
+
+    /// The next question that can be answered. A bound always can: its answer is small, and a SUBACK waits for it.
+    fn next(&mut self, windows: &SendWindows) -> Option<(GroupId, Asker, Wanted)> {
+        if let Some(from) = self.unparkable(windows) {
+            let (query, (group, wanted)) = self.parked.get_mut(&from)?.pop_first()?;
+            return Some((group, (from, query), wanted));
+        }
+        loop {
+            let (group, (from, query), wanted) = self.proven.pop_front()?;
+            if matches!(wanted, Wanted::Bound(_)) || windows.is_open((from, Traffic::Retained)) {
+                return Some((group, (from, query), wanted));
+            }
+            self.parked.entry(from).or_default().insert(query, (group, wanted));
+        }
     }
 
     /// Groups with questions, and no proof that is underway.
@@ -146,7 +171,7 @@ impl Node {
     pub(in crate::node) fn answer_retained(&mut self) {
         let mut examined = 0;
         while examined < RETAINED_EXAMINED_PER_PASS_MAX
-            && let Some((id, (from, query), wanted)) = self.retained.questions.proven.pop_front()
+            && let Some((id, (from, query), wanted)) = self.retained.questions.next(&self.windows)
         {
             let Some(partition) = self.groups.get(&id).and_then(|group| group.machine().partition()) else {
                 continue;
@@ -178,17 +203,24 @@ impl Node {
                         let alone = RetainedRoom { messages: 1, bytes: 0 };
                         found = self.find_retained(id, partition, wish, after.as_ref(), alone).0;
                     }
+                    self.charge_retained(from, id, &found);
                     let messages = found.messages.into_iter().map(|found| (found.body, found.expiry_s));
                     PeerMessage::RetainedPage { query, messages: messages.collect(), next: found.after }
                 }
                 Wanted::Batch { filters, after, room } => {
                     let (found, looked) = self.find_retained(id, partition, &filters, after.as_ref(), room);
                     examined += looked;
+                    self.charge_retained(from, id, &found);
                     PeerMessage::RetainedFound { query, found }
                 }
             };
             self.send(from, answer);
         }
+    }
+
+    fn charge_retained(&mut self, to: NodeId, group: GroupId, found: &RetainedFound) {
+        let bytes = found.messages.iter().map(|message| message.body.len()).sum();
+        self.windows.charge((to, Traffic::Retained), group.0, bytes);
     }
 
     /// Retained messages for these filters, as many as there is room for, and how many topics were looked at.

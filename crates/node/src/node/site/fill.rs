@@ -71,7 +71,9 @@ impl Node {
     ) {
         match self.groups.get_mut(&id).filter(|group| group.is_leading()) {
             Some(group) if !self.disk.admits_proposal(group, self.now) => {}
-            Some(group) => drop(group.propose_steps([(Step::Fill { fill, number }, data)], self.now)),
+            Some(group) => {
+                group.propose_steps([(Step::Fill { fill, number }, data)], &mut self.windows, self.now);
+            }
             None => self.send_leader_hint(from, id, self.groups.get(&id).and_then(|group| group.leader())),
         }
     }

@@ -199,7 +199,7 @@ impl Node {
                 let SharedEntry { term, turn, opening, data } = entry.clone();
                 (Step::Follow { position: LogIndex(position), term, turn, opening }, data)
             });
-            if group.propose_steps(steps, now) {
+            if group.propose_steps(steps, &mut self.windows, now) {
                 inflow.waiting.drain(..count);
                 inflow.next.0 += count as u64;
             }

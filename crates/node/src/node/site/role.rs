@@ -329,7 +329,7 @@ impl Node {
         if let Some(takeover) = takeover {
             batch.leader(LeaderCommand::Takeover(Box::new(takeover)));
         }
-        if group.propose_steps([(Step::Turn { term, turn }, batch.finish())], self.now) {
+        if group.propose_steps([(Step::Turn { term, turn }, batch.finish())], &mut self.windows, self.now) {
             self.site.steering.turned_at.insert(id, self.now);
         }
     }
@@ -337,9 +337,9 @@ impl Node {
     fn propose_epoch(&mut self, id: GroupId, epoch: MirrorEpoch) {
         let step = self.copies_per_step();
         let group = self.groups.get_mut(&id).filter(|group| self.disk.admits_proposal(group, self.now));
-        if group
-            .is_some_and(|group| group.propose(vec![LeaderCommand::Mirror(epoch)], step, self.now).is_ok())
-        {
+        if group.is_some_and(|group| {
+            group.propose(vec![LeaderCommand::Mirror(epoch)], step, &mut self.windows, self.now).is_ok()
+        }) {
             self.site.steering.turned_at.insert(id, self.now);
         }
     }

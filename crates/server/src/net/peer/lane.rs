@@ -20,7 +20,9 @@ use tokio_rustls::TlsStream;
 
 use super::frame_queue::FrameQueue;
 use super::socket::PeerSocket;
-use crate::limits::{PEER_KEEP_ALIVE, PEER_UNHURRIED_WAIT, PEER_WRITE_AT_ONCE_BYTES_MAX, PEER_WRITE_BYTES};
+use crate::limits::{
+    PEER_DRAINED_BYTES, PEER_KEEP_ALIVE, PEER_UNHURRIED_WAIT, PEER_WRITE_AT_ONCE_BYTES_MAX, PEER_WRITE_BYTES,
+};
 use crate::net::frame::FrameKind;
 use crate::net::hello::LinkKind;
 use crate::process::clock::until_beat;
@@ -60,6 +62,16 @@ pub(super) struct Outgoing {
     full: bool,
     /// When the queue must leave, if all in it is unhurried.
     waits_until: Option<Instant>,
+    /// See [`Lane::when_drained`].
+    on_drained: Option<Box<dyn FnOnce() + Send>>,
+}
+
+impl Outgoing {
+    fn tell_if_drained(&mut self) {
+        if let Some(tell) = self.on_drained.take_if(|_| self.bytes.len() <= PEER_DRAINED_BYTES) {
+            tell();
+        }
+    }
 }
 
 /// Whole frames, in pieces of about `PEER_WRITE_BYTES`. One buffer for all would be copied each time it grows.
@@ -102,6 +114,15 @@ impl Backlog {
             None => std::mem::swap(empty, &mut self.open),
         }
     }
+}
+
+/// Bytes that may wait on each link to a peer.
+#[derive(Clone, Copy, Debug)]
+pub struct QueueLimits {
+    /// Beyond this, the raft link is reset.
+    pub raft: usize,
+    /// Beyond this, the routing link drops messages.
+    pub routing: usize,
 }
 
 /// A message has found no room.
@@ -148,6 +169,7 @@ impl Lane {
         if self.kind == LinkKind::Raft {
             outgoing.bytes.clear();
             outgoing.urgent = FrameQueue::default();
+            outgoing.tell_if_drained();
         }
     }
 
@@ -184,6 +206,13 @@ impl Lane {
             return false;
         }
         queue.append(FrameKind::Message, encode)
+    }
+
+    /// Calls `tell` once the queue is down to `PEER_DRAINED_BYTES`. It runs under the queue's lock, and only one can wait.
+    pub(super) fn when_drained(&self, tell: impl FnOnce() + Send + 'static) {
+        let mut outgoing = self.outgoing.lock();
+        outgoing.on_drained = Some(Box::new(tell));
+        outgoing.tell_if_drained();
     }
 
     /// Has the link's task write what is queued.
@@ -250,6 +279,7 @@ impl Writer {
         std::mem::swap(urgent, &mut outgoing.urgent);
         // What becomes urgent later waits for this piece only.
         outgoing.bytes.take(plain);
+        outgoing.tell_if_drained();
         // One record of TLS and one system call, where the copy is cheap.
         if urgent.has_remaining() && plain.remaining() <= PEER_WRITE_AT_ONCE_BYTES_MAX {
             urgent.buffer().put(&mut *plain);
@@ -306,6 +336,21 @@ mod tests {
             assert_eq!(taken.count(), 8);
             assert!(lane.outgoing.lock().full);
         }
+    }
+
+    #[test]
+    fn queue_counts_as_drained_when_it_is_short_or_lost() {
+        let (lane, (tell, told)) =
+            (Lane::new(LinkKind::Raft, PEER_OUTGOING_BYTES_MAX), std::sync::mpsc::sync_channel(2));
+        lane.outgoing.lock().writer = Some(Weak::new());
+        for (bytes, answers) in [(PEER_DRAINED_BYTES / 2, 1), (PEER_DRAINED_BYTES, 0)] {
+            assert!(lane.push(Urgency::Plain, |out| out.buffer().put_bytes(0, bytes)));
+            let tell = tell.clone();
+            lane.when_drained(move || tell.send(()).unwrap());
+            assert_eq!(told.try_iter().count(), answers);
+        }
+        lane.close();
+        assert_eq!(told.try_iter().count(), 1);
     }
 
     #[test]

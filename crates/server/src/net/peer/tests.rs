@@ -172,7 +172,7 @@ impl TestNode {
             Arc::new(Recorder(sender, refusals)),
             runtime.clone(),
             runtime,
-            PEER_OUTGOING_BYTES_MAX,
+            QueueLimits { raft: PEER_OUTGOING_BYTES_MAX, routing: PEER_OUTGOING_BYTES_MAX },
         );
         links.listen(listener);
         TestNode { id: NodeId(id), name, address, local, links, seen, refused }

@@ -123,7 +123,7 @@ fn old_node_gets_no_link(configs: &[Config]) {
         Arc::new(PeerReceiver::new(Arc::default())),
         runtime.handle().clone(),
         runtime.handle().clone(),
-        1 << 20,
+        crate::net::peer::QueueLimits { raft: 1 << 20, routing: 1 << 20 },
     );
     let place = PeerPlace {
         id: NodeId(1),

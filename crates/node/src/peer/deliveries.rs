@@ -1,0 +1,136 @@
+//! The list of deliveries in a `Deliver` frame.
+//!
+//! Invariants: a decoded delivery has its message, also if the frame only repeats it. See: docs/formats/peer-frame.md.
+
+use bytes::{BufMut, BytesMut};
+use quorate_codec::{PacketId, QoS};
+use quorate_state::site::Origin;
+use quorate_state::{
+    ConnId, DeliverySeq, GroupId, LogIndex, Message, MessagePosition, SessionId, SiteTerm, StreamSeq,
+};
+
+use super::{put_expiry, read_expiry};
+use crate::bytes_io::{Malformed, Reader, put_count, reserve};
+use crate::edge::SessionDelivery;
+
+type Item = (ConnId, SessionId, SessionDelivery);
+
+/// A delivery with the same message as an earlier one in its frame. Both are counted from 0.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Repeat {
+    /// The delivery.
+    pub item: usize,
+    /// The earlier one.
+    pub carrier: usize,
+}
+
+pub(super) fn put(out: &mut BytesMut, items: &[Item], repeats: &[Repeat]) {
+    let mut repeats = repeats.iter().peekable();
+    let carriers = (0..).map(move |item| Some(repeats.next_if(|repeat| repeat.item == item)?.carrier));
+    let all = items.iter().zip(carriers);
+    let carried = all
+        .clone()
+        .map(|((_, _, delivery), carrier)| delivery.message.as_ref().filter(|_| carrier.is_none()));
+    reserve(out, carried.map(|message| message.map_or(0, Message::encoded_len)));
+    put_count(out, items.len());
+    for ((conn, session, delivery), carrier) in all {
+        out.put_u64_le(conn.0);
+        out.put_u64_le(session.0);
+        put_delivery(out, delivery, carrier);
+    }
+}
+
+pub(super) fn read(reader: &mut Reader) -> Result<(Vec<Item>, Vec<Repeat>), Malformed> {
+    let (mut items, mut repeats) = (Vec::new(), Vec::new());
+    for _ in 0..reader.count(32, "delivery count")? {
+        let conn = ConnId(reader.u64("connection")?);
+        let session = SessionId(reader.u64("session")?);
+        items.push((conn, session, read_delivery(reader, &items, &mut repeats)?));
+    }
+    Ok((items, repeats))
+}
+
+fn put_delivery(out: &mut BytesMut, delivery: &SessionDelivery, carrier: Option<usize>) {
+    out.put_u64_le(delivery.seq.0);
+    out.put_u16_le(delivery.packet_id.get());
+    let received = u8::from(delivery.message.is_none());
+    let flags = u8::from(delivery.retain) << 2 | u8::from(delivery.dup) << 3 | received << 4;
+    let present = u8::from(delivery.position.is_some()) << 5 | u8::from(delivery.origin.is_some()) << 6;
+    out.put_u8(delivery.qos as u8 | flags | present | u8::from(carrier.is_some()) << 7);
+    if let Some(position) = delivery.position {
+        out.put_u64_le(position.index.0);
+        out.put_u32_le(position.offset);
+    }
+    if let Some(origin) = delivery.origin {
+        origin.encode(out);
+    }
+    put_expiry(out, delivery.expiry_s);
+    put_count(out, delivery.identifiers.len());
+    for identifier in &delivery.identifiers {
+        out.put_u32_le(*identifier);
+    }
+    if let Some(carrier) = carrier {
+        put_count(out, carrier);
+    } else if let Some(message) = &delivery.message {
+        put_count(out, message.encoded_len());
+        message.encode(out);
+    }
+}
+
+fn read_delivery(
+    reader: &mut Reader,
+    earlier: &[Item],
+    repeats: &mut Vec<Repeat>,
+) -> Result<SessionDelivery, Malformed> {
+    let seq = DeliverySeq(reader.u64("delivery")?);
+    let low = reader.u8("packet identifier")?;
+    let high = reader.u8("packet identifier")?;
+    let packet_id = PacketId::new(u16::from_le_bytes([low, high])).ok_or(Malformed("packet identifier"))?;
+    let flags = reader.u8("delivery flags")?;
+    let qos = match flags & 3 {
+        0 => QoS::AtMostOnce,
+        1 => QoS::AtLeastOnce,
+        2 => QoS::ExactlyOnce,
+        _ => return Err(Malformed("delivery flags")),
+    };
+    let position = if flags & 32 == 0 {
+        None
+    } else {
+        Some(MessagePosition { index: LogIndex(reader.u64("position")?), offset: reader.u32("position")? })
+    };
+    let origin = if flags & 64 == 0 {
+        None
+    } else {
+        let (group, term) = (GroupId(reader.u32("origin")?), SiteTerm(reader.u64("origin")?));
+        Some(Origin { group, term, seq: StreamSeq(reader.u64("origin")?) })
+    };
+    let expiry_s = read_expiry(reader)?;
+    let mut identifiers = Vec::new();
+    for _ in 0..reader.count(4, "identifier count")? {
+        identifiers.push(reader.u32("identifier")?);
+    }
+    let message = match (flags & 16 != 0, flags & 128 != 0) {
+        (false, false) => Some(Message::decode(&reader.bytes("message")?).map_err(|_| Malformed("message"))?),
+        (false, true) => {
+            let carrier = reader.u32("repeated message")? as usize;
+            repeats.push(Repeat { item: earlier.len(), carrier });
+            let message = earlier.get(carrier).and_then(|(_, _, delivery)| delivery.message.clone());
+            Some(message.ok_or(Malformed("repeated message"))?)
+        }
+        (true, false) => None,
+        (true, true) => return Err(Malformed("delivery flags")),
+    };
+    Ok(SessionDelivery {
+        seq,
+        packet_id,
+        qos,
+        retain: flags & 4 != 0,
+        dup: flags & 8 != 0,
+        identifiers,
+        expiry_s,
+        position,
+        origin,
+        message,
+        leaves_room: false,
+    })
+}

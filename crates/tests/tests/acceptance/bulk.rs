@@ -1,0 +1,83 @@
+//! Far more bytes at once than the links between nodes can queue. See: docs/decisions/0088-send-windows.md.
+
+use quorate_tests::Cluster;
+use quorate_tests::raw::{Connect, Raw};
+
+const DEVICES: usize = 600;
+
+fn image() -> Vec<u8> {
+    (0..=250).cycle().take(1_000_000).collect()
+}
+
+fn connect(cluster: &Cluster, place: usize, session: &Connect) -> Raw {
+    Raw::connect(cluster.node(place).mqtt_port, session).unwrap().0
+}
+
+fn fleet(cluster: &Cluster, session: fn(&str) -> Connect) -> Vec<Raw> {
+    (0..DEVICES).map(|number| connect(cluster, 1, &session(&format!("device-{number}")))).collect()
+}
+
+fn assert_links_held(cluster: &Cluster) {
+    assert!(!cluster.log().unwrap().contains("the send queue for the peer is full"));
+    cluster.check_log().unwrap();
+}
+
+#[test]
+#[ignore = "writes gigabytes; see CONTRIBUTING.md"]
+fn large_messages_of_many_publishers_all_arrive() {
+    for (shape, delivered) in [
+        ("one-to-one --publishers 64 --messages 640", 640),
+        ("fan-out --subscribers 100 --messages 20 --qos 2", 2000),
+        ("shared --publishers 16 --subscribers 32 --messages 400", 400),
+    ] {
+        let cluster = Cluster::start("bulk-publishers", 3).unwrap();
+        let port = cluster.node(0).mqtt_port;
+        let flags = format!("--persistent --payload 1000000 --brokers 127.0.0.1:{port} --output json");
+        let report: serde_json::Value =
+            serde_json::from_str(&cluster.run(&format!("bench {shape} {flags}")).unwrap()).unwrap();
+        assert_eq!(report["load"]["delivered"], delivered, "{shape}");
+        assert_links_held(&cluster);
+    }
+}
+
+#[test]
+#[ignore = "sends gigabytes; see CONTRIBUTING.md"]
+fn broadcast_to_a_slow_fleet_takes_little_memory_and_survives_a_leaders_death() {
+    let (mut cluster, image) = (Cluster::start("bulk-broadcast", 3).unwrap(), image());
+    let mut fleet = fleet(&cluster, Connect::durable);
+    fleet.iter_mut().for_each(|device| device.subscribe("firmware/+").unwrap());
+    let mut backend = connect(&cluster, 0, &Connect::transient("backend"));
+    let topics = ["firmware/1", "firmware/2", "firmware/3", "firmware/4"];
+    topics.iter().for_each(|topic| backend.publish_acked(topic, &image, false).unwrap());
+    cluster.kill(2).unwrap();
+    for topic in topics {
+        for device in &mut fleet {
+            let got = device.receive().unwrap();
+            assert!(got.topic == topic && got.payload == image, "{} instead of {topic}", got.topic);
+        }
+        let resident = cluster.node(1).resident_bytes().unwrap();
+        assert!(resident < (DEVICES * image.len()) as u64, "{resident} bytes are resident");
+    }
+    assert_links_held(&cluster);
+}
+
+#[test]
+#[ignore = "sends gigabytes; see CONTRIBUTING.md"]
+fn fleet_subscribes_to_large_retained_messages_at_once() {
+    for session in [Connect::transient, Connect::durable] {
+        let (cluster, image) = (Cluster::start("bulk-retained", 3).unwrap(), image());
+        let mut backend = connect(&cluster, 0, &Connect::transient("backend"));
+        // Several topics, so that some are led by other nodes than the fleet's.
+        let topic = |number: usize| format!("firmware/{}", number % 6);
+        (0..6).for_each(|number| backend.publish_acked(&topic(number), &image, true).unwrap());
+        let mut fleet = fleet(&cluster, session);
+        for (number, device) in fleet.iter_mut().enumerate() {
+            device.send_subscribe(&topic(number)).unwrap();
+        }
+        for device in &mut fleet {
+            assert!(matches!(device.read().unwrap(), Some(quorate_tests::raw::Packet::Suback { .. })));
+            assert!(device.receive().unwrap().payload == image);
+        }
+        assert_links_held(&cluster);
+    }
+}
