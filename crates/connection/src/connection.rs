@@ -546,6 +546,11 @@ impl Connection {
         self.output.front(OUTPUT_PIECE_BYTES)
     }
 
+    /// Drops the bytes for a client whose socket is broken.
+    pub fn discard_output(&mut self) {
+        self.output = Output::default();
+    }
+
     /// Makes room for so many more bytes of output.
     pub fn reserve_output(&mut self, bytes: usize) {
         self.output.end().reserve(bytes);

@@ -429,6 +429,11 @@ impl Client {
         self.connection.output_piece()
     }
 
+    /// See [`Connection::discard_output`].
+    pub fn discard_output(&mut self) {
+        self.connection.discard_output();
+    }
+
     /// How many there are.
     pub fn output_bytes(&self) -> usize {
         self.connection.output_bytes()

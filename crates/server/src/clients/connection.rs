@@ -295,7 +295,7 @@ impl ConnectionTask {
             if let Err(error) = self.write_what_fits() {
                 // The node hears of it as of any other end. Otherwise it would take the connection for open, and the next one of
                 // this client would wait for its end.
-                *self.client.output() = BytesMut::new();
+                self.client.discard_output();
                 self.progressed(Err(error));
                 self.carry_out().await;
             }
