@@ -114,6 +114,9 @@ fn load_generators_complete_at_a_small_scale() {
             .replacing("--peer-pids", node.pid)
             .replacing("--server-admin", format!("http://{}", node.admin))
             .replacing("--connections", 20)
+            .replacing("--publishers", 4)
+            .replacing("--subscribers", 4)
+            .replacing("--payload", 1024)
             .replacing("--filters", 20)
             .replacing("--messages", 60);
         assert!(!operator.run(command.clone()).is_empty(), "{command:?} prints no report");
