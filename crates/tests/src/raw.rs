@@ -426,7 +426,7 @@ impl Raw {
             let mut chunk = [0; 16 * 1024];
             match self.stream.read(&mut chunk) {
                 Ok(0) => return Ok(Some(None)),
-                Ok(count) => self.received.extend(chunk.iter().take(count)),
+                Ok(count) => self.received.extend_from_slice(chunk.split_at(count).0),
                 Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {}
                 Err(error) if error.kind() == ErrorKind::ConnectionReset => return Ok(Some(None)),
                 Err(error) => return Err(error.into()),

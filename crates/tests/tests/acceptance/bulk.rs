@@ -49,6 +49,8 @@ fn broadcast_to_a_slow_fleet_takes_little_memory_and_survives_a_leaders_death() 
     let mut backend = connect(&cluster, 0, &Connect::transient("backend"));
     let topics = ["firmware/1", "firmware/2", "firmware/3", "firmware/4"];
     topics.iter().for_each(|topic| backend.publish_acked(topic, &image, false).unwrap());
+    let groups_led: f64 = cluster.metric(2, "quorate_groups_led").unwrap().values().sum();
+    assert!(groups_led > 1.0, "the node to be killed leads no partition");
     cluster.kill(2).unwrap();
     for topic in topics {
         for device in &mut fleet {
