@@ -156,6 +156,9 @@ pub const ENTRIES_IN_MEMORY_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// with little memory.
 pub const SEND_WINDOW_BYTES: usize = 2 * ENTRY_BYTES_MAX;
 
+/// How many times its own size a shared payload may keep in memory, as part of a frame of deliveries. A log entry has the same ratio at worst.
+pub const PINNED_FRAME_RATIO_MAX: usize = 4;
+
 /// Deliveries of this size have a send window of their own, so that telemetry does not wait behind firmware.
 pub const LARGE_DELIVERY_BYTES_MIN: usize = 16 * 1024;
 
@@ -221,6 +224,12 @@ pub const RETAINED_EXAMINED_PER_PASS_MAX: usize = 8 * 1024;
 /// Connections of a node whose retained messages are being read at once; the others wait in line. With a page for each, 64 MiB are on their
 /// way. Who waits for a partition that does not answer is not counted.
 pub const RETAINED_READERS_MAX: usize = 256;
+
+/// Bytes of one node's questions that wait for its send window: over 10,000 of the usual size. The node repeats the rest.
+pub const RETAINED_PARKED_BYTES_MAX: usize = 2 * 1024 * 1024;
+
+/// How long such a question is kept without being repeated. A connection that is still open asks three times meanwhile.
+pub const RETAINED_PARKED_MAX: Duration = Duration::from_secs(1);
 
 /// How long live messages wait behind retained ones that make no progress. A partition without a leader must not stop a
 /// subscriber's other traffic for longer than an election takes.

@@ -30,6 +30,7 @@ pub(super) use answers::Wanted;
 use reads::{Asks, Question, Reads};
 
 mod answers;
+mod parked;
 mod reads;
 
 /// Low bits of a query's number that count; the incarnation is above. More than one incarnation can ask.
@@ -247,6 +248,7 @@ impl Node {
     }
 
     pub(super) fn tick_retained(&mut self, now: Duration) {
+        self.retained.questions.tick(now);
         let stalled = self.retained.deferring.iter().filter(|(_, at)| now >= **at + RETAINED_STALL_MAX);
         for conn in stalled.map(|(conn, _)| *conn).collect::<Vec<_>>() {
             self.resume_live(conn);

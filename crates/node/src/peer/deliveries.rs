@@ -2,8 +2,9 @@
 //!
 //! Invariants: a decoded delivery has its message, also if the frame only repeats it. See: docs/formats/peer-frame.md.
 
-use bytes::{BufMut, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 use quorate_codec::{PacketId, QoS};
+use quorate_connection::limits::SHARED_PAYLOAD_BYTES_MIN;
 use quorate_state::site::Origin;
 use quorate_state::{
     ConnId, DeliverySeq, GroupId, LogIndex, Message, MessagePosition, SessionId, SiteTerm, StreamSeq,
@@ -12,6 +13,7 @@ use quorate_state::{
 use super::{put_expiry, read_expiry};
 use crate::bytes_io::{Malformed, Reader, put_count, reserve};
 use crate::edge::SessionDelivery;
+use crate::limits::PINNED_FRAME_RATIO_MAX;
 
 type Item = (ConnId, SessionId, SessionDelivery);
 
@@ -41,11 +43,11 @@ pub(super) fn put(out: &mut BytesMut, items: &[Item], repeats: &[Repeat]) {
 }
 
 pub(super) fn read(reader: &mut Reader) -> Result<(Vec<Item>, Vec<Repeat>), Malformed> {
-    let (mut items, mut repeats) = (Vec::new(), Vec::new());
+    let (frame_bytes, mut items, mut repeats) = (reader.0.len(), Vec::new(), Vec::new());
     for _ in 0..reader.count(32, "delivery count")? {
         let conn = ConnId(reader.u64("connection")?);
         let session = SessionId(reader.u64("session")?);
-        items.push((conn, session, read_delivery(reader, &items, &mut repeats)?));
+        items.push((conn, session, read_delivery(reader, frame_bytes, &items, &mut repeats)?));
     }
     Ok((items, repeats))
 }
@@ -79,6 +81,7 @@ fn put_delivery(out: &mut BytesMut, delivery: &SessionDelivery, carrier: Option<
 
 fn read_delivery(
     reader: &mut Reader,
+    frame_bytes: usize,
     earlier: &[Item],
     repeats: &mut Vec<Repeat>,
 ) -> Result<SessionDelivery, Malformed> {
@@ -110,7 +113,10 @@ fn read_delivery(
         identifiers.push(reader.u32("identifier")?);
     }
     let message = match (flags & 16 != 0, flags & 128 != 0) {
-        (false, false) => Some(Message::decode(&reader.bytes("message")?).map_err(|_| Malformed("message"))?),
+        (false, false) => Some(
+            Message::decode(&unpinned(reader.bytes("message")?, frame_bytes))
+                .map_err(|_| Malformed("message"))?,
+        ),
         (false, true) => {
             let carrier = reader.u32("repeated message")? as usize;
             repeats.push(Repeat { item: earlier.len(), carrier });
@@ -133,4 +139,25 @@ fn read_delivery(
         message,
         leaves_room: false,
     })
+}
+
+/// A slow client holds on to a shared payload, and would keep the messages of other clients in memory with it.
+fn unpinned(message: Bytes, frame_bytes: usize) -> Bytes {
+    let pins_too_much =
+        (SHARED_PAYLOAD_BYTES_MIN..frame_bytes / PINNED_FRAME_RATIO_MAX).contains(&message.len());
+    if pins_too_much { Bytes::copy_from_slice(&message) } else { message }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_shared_payload_in_a_much_larger_frame_is_copied() {
+        let frame = Bytes::from(vec![7; 8 * SHARED_PAYLOAD_BYTES_MIN]);
+        for (bytes, is_copied) in [(100, false), (frame.len() / 8, true), (frame.len() / 4, false)] {
+            let message = unpinned(frame.slice(..bytes), frame.len());
+            assert_eq!((frame.is_unique(), message.len()), (is_copied, bytes));
+        }
+    }
 }

@@ -6,7 +6,6 @@
 //! Limits: see the table in docs/limits.md.
 
 use quorate_node::node::MemoryShares;
-use quorate_node::send_windows::Traffic;
 
 use crate::limits::{
     DIRECT_QUEUE_BYTES_MAX, MAILBOX_DIRECT_BYTES_MAX, PEER_INBOX_BYTES_MAX, PEER_OUTGOING_BYTES_MAX,
@@ -77,9 +76,9 @@ impl MemoryBudget {
         self.part_in_memory(16, 16 * MIB, PEER_OUTGOING_BYTES_MAX)
     }
 
-    /// The same on a raft link, when packets of so many bytes are configured. Each send window may be overdrawn by one.
+    /// The same on a raft link, when packets of so many bytes are configured. One of them may overdraw the send windows.
     pub fn raft_outgoing_bytes(self, configured: u32) -> usize {
-        self.peer_outgoing_bytes() + Traffic::KINDS * self.packet_bytes(configured) as usize
+        self.peer_outgoing_bytes() + self.packet_bytes(configured) as usize
     }
 
     /// What peers have sent and the worker has not taken.
@@ -104,14 +103,14 @@ impl MemoryBudget {
 mod tests {
     use super::*;
 
-    /// What all shares come to at worst, with a link of two kinds to two peers and 17 groups.
+    /// What all shares come to at worst, with a full link to each of two peers and 17 groups.
     fn all(budget: MemoryBudget) -> u64 {
         let node = budget.of_node();
         let parts = [
             budget.mailboxes_bytes(),
             budget.client_inbox_bytes(),
             budget.large_packets_bytes(),
-            budget.peer_outgoing_bytes() * 2,
+            budget.raft_outgoing_bytes(u32::MAX) * 2,
             budget.peer_inbox_bytes(),
             node.streams_bytes_max,
             node.entries_bytes_max * 17,

@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, VecDeque};
 use quorate_codec::{TopicFilter, TopicName};
 use quorate_state::{GroupId, NodeId, Partition, RetainedLook};
 
+use super::parked::Parked;
 use super::reads::ASK_AGAIN_AFTER;
 use crate::consensus::group::Group;
 use crate::limits::{
@@ -41,6 +42,21 @@ pub(in crate::node) enum Wanted {
     },
 }
 
+impl Wanted {
+    /// About the memory that it takes.
+    fn bytes(&self) -> usize {
+        let of = |filter: &TopicFilter| size_of::<RetainedWish>() + filter.as_str().len();
+        let (filters, after) = match self {
+            Wanted::Bound(filters) => (filters.iter().map(of).sum(), &None),
+            Wanted::Page(wish, after) => (of(&wish.filter), after),
+            Wanted::Batch { filters, after, .. } => {
+                (filters.iter().map(|wish| of(&wish.filter)).sum(), after)
+            }
+        };
+        size_of::<Wanted>() + filters + after.as_ref().map_or(0, |topic| topic.as_str().len())
+    }
+}
+
 /// Who asks, and the number of the question there.
 type Asker = (NodeId, u64);
 
@@ -60,8 +76,8 @@ pub(super) struct Questions {
     rounds: BTreeMap<GroupId, Round>,
     /// To be answered.
     proven: VecDeque<(GroupId, Asker, Wanted)>,
-    /// To be answered when the send window to their node opens. One that is asked again meanwhile is answered once.
-    parked: BTreeMap<NodeId, BTreeMap<u64, (GroupId, Wanted)>>,
+    /// To be answered when the send window to their node opens.
+    parked: BTreeMap<NodeId, Parked<(GroupId, Wanted)>>,
 }
 
 impl Questions {
@@ -69,7 +85,12 @@ impl Questions {
         self.waiting.remove(&group);
         self.rounds.remove(&group);
         self.proven.retain(|(of, ..)| *of != group);
-        self.parked.values_mut().for_each(|parked| parked.retain(|_, (of, _)| *of != group));
+        self.parked.values_mut().for_each(|parked| parked.retain(|(of, _)| *of != group));
+    }
+
+    pub(super) fn tick(&mut self, now: Duration) {
+        self.parked.values_mut().for_each(|parked| parked.expire(now));
+        self.parked.retain(|_, parked| !parked.is_empty());
     }
 
     pub(super) fn has_work(&self, windows: &SendWindows) -> bool {
@@ -83,9 +104,9 @@ impl Questions {
     }
 
     /// The next question that can be answered. A bound always can: its answer is small, and a SUBACK waits for it.
-    fn next(&mut self, windows: &SendWindows) -> Option<(GroupId, Asker, Wanted)> {
+    fn next(&mut self, windows: &SendWindows, now: Duration) -> Option<(GroupId, Asker, Wanted)> {
         if let Some(from) = self.unparkable(windows) {
-            let (query, (group, wanted)) = self.parked.get_mut(&from)?.pop_first()?;
+            let (query, (group, wanted)) = self.parked.get_mut(&from)?.pop()?;
             return Some((group, (from, query), wanted));
         }
         loop {
@@ -93,7 +114,7 @@ impl Questions {
             if matches!(wanted, Wanted::Bound(_)) || windows.is_open((from, Traffic::Retained)) {
                 return Some((group, (from, query), wanted));
             }
-            self.parked.entry(from).or_default().insert(query, (group, wanted));
+            self.parked.entry(from).or_default().park(query, wanted.bytes(), (group, wanted), now);
         }
     }
 
@@ -171,7 +192,7 @@ impl Node {
     pub(in crate::node) fn answer_retained(&mut self) {
         let mut examined = 0;
         while examined < RETAINED_EXAMINED_PER_PASS_MAX
-            && let Some((id, (from, query), wanted)) = self.retained.questions.next(&self.windows)
+            && let Some((id, (from, query), wanted)) = self.retained.questions.next(&self.windows, self.now)
         {
             let Some(partition) = self.groups.get(&id).and_then(|group| group.machine().partition()) else {
                 continue;

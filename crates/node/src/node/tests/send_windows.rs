@@ -1,5 +1,7 @@
 //! More data for a peer than its link may queue.
 
+use quorate_state::hash::partition_of_share;
+
 use super::*;
 
 const WINDOW_BYTES: usize = 64 * 1024;
@@ -108,6 +110,26 @@ fn commands_wait_in_their_stream() {
 }
 
 #[test]
+fn messages_of_a_share_group_wait_in_their_outbox() {
+    let mut trio = Trio::new(quorate_state::LEVEL);
+    let share_home = |filter: &str| {
+        partition_of_share(&TopicFilter::new(text(filter)).unwrap(), cluster_config().partitions)
+    };
+    let filter = (0..1000).map(|salt| format!("$share/g{salt}/a")).find(|filter| share_home(filter) == GROUP);
+    let leader_of = |name: &str| trio.world.members[&NodeId(1)].node.leader_of(home(name));
+    let member = (0..1000)
+        .map(|salt| format!("member-{salt}"))
+        .find(|name| leader_of(name) == Some(NodeId(trio.follower)));
+    trio.world.connect(trio.follower, 1, &member.unwrap(), DURABLE);
+    trio.world.subscribe(trio.follower, 1, &filter.unwrap());
+    trio.slow_down(trio.leader, trio.follower);
+    (1..=8).for_each(|number| trio.publish_large(trio.leader, number, "a", false));
+    trio.assert_delivered(trio.follower, 1, 1..=2);
+    trio.rounds();
+    trio.assert_delivered(trio.follower, 1, 1..=8);
+}
+
+#[test]
 fn broadcast_crosses_a_link_once_for_all_subscribers_from_level_3_on() {
     for (level, copies) in [(2, 30), (3, 1)] {
         let mut trio = Trio::new(level);
@@ -155,8 +177,8 @@ fn client_that_moves_does_not_wait_for_the_link_to_its_old_node() {
     trio.assert_delivered(trio.follower, 5, [5]);
 }
 
-#[test]
-fn retained_message_waits_for_the_link_and_is_sent_once_however_often_it_is_asked_for() {
+/// Twenty clients of the follower have asked for a large retained message over a slow link.
+fn with_retained_readers() -> Trio {
     let mut trio = Trio::new(quorate_state::LEVEL);
     let mut topics = (0..1000).map(|number| format!("firmware/{number}"));
     let topic = topics.find(|topic| partition_of_topic(topic, cluster_config().partitions) == GROUP).unwrap();
@@ -166,7 +188,25 @@ fn retained_message_waits_for_the_link_and_is_sent_once_however_often_it_is_aske
         trio.world.connect(trio.follower, conn, &format!("device-{conn}"), SessionExpiry::AtClose);
         trio.world.subscribe(trio.follower, conn, &topic);
     }
-    let later = trio.world.now + Duration::from_secs(1);
+    trio
+}
+
+#[test]
+fn retained_message_is_not_sent_for_clients_that_have_left() {
+    let mut trio = with_retained_readers();
+    for conn in 1..=20 {
+        trio.world.request(trio.follower, conn, ClientRequest::Closed { expiry: None, normal: false });
+    }
+    let later = trio.world.now + 2 * limits::RETAINED_PARKED_MAX;
+    trio.world.until("forgotten", |world| world.now >= later);
+    let rounds = trio.rounds();
+    assert!(rounds[1..].iter().sum::<usize>() < MESSAGE_BYTES, "{rounds:?}");
+}
+
+#[test]
+fn retained_message_waits_for_the_link_and_is_sent_once_however_often_it_is_asked_for() {
+    let mut trio = with_retained_readers();
+    let later = trio.world.now + 2 * limits::RETAINED_PARKED_MAX;
     trio.world.until("asked again", |world| world.now >= later);
     let rounds = trio.rounds();
     assert!(rounds.iter().all(|bytes| *bytes <= ROUND_BYTES_MAX), "{rounds:?}");
