@@ -194,7 +194,9 @@ impl AsyncRead for Metered {
             this.begun.extend(part.filled().iter().take(room));
         }
         buffer.advance(read);
-        if let Allowance::Handshake(left) | Allowance::Connect(left) = &mut this.allowance {
+        if let Allowance::Handshake(left) | Allowance::Connect(left) | Allowance::LargeConnect(left) =
+            &mut this.allowance
+        {
             *left = left.saturating_sub(read);
         }
         Poll::Ready(Ok(()))
