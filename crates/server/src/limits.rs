@@ -247,8 +247,11 @@ pub const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
 /// of the connection DISCONNECT with its reason, which may be told twice.
 pub const PIPE_ITEMS_MAX: usize = 16;
 
-/// Read buffer of a WebSocket connection, held while it is idle.
-pub const WEBSOCKET_READ_BUFFER_BYTES: usize = 2 * 1024;
+/// Bytes of a WebSocket message that are copied behind its header, so that most messages take one write.
+pub const WEBSOCKET_COPIED_BYTES_MAX: usize = 32 * 1024;
+
+/// Bytes of unsent WebSocket Pong frames. Then the next one replaces them.
+pub const WEBSOCKET_PONG_BYTES_MAX: usize = 1024;
 
 /// How long a connection that the node has ended is read on without a byte from its client, so that no reset destroys the last word.
 pub const LINGER_IDLE_MAX: Duration = Duration::from_secs(1);

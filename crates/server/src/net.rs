@@ -12,6 +12,7 @@ pub mod pipe;
 pub mod proxy_header;
 pub mod read_buffer;
 pub mod revocation;
+mod scratch;
 pub mod site;
 pub mod socket;
 pub mod tls;

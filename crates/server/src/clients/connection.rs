@@ -339,8 +339,8 @@ impl ConnectionTask {
         let (mailbox, login) = (&self.mailbox, &mut self.login);
         let mut room =
             lacks.map(|bytes| Box::pin(self.shared.large_packets.reserve(bytes, &mut self.reserved)));
-        let output = next_output(&mut self.client, &self.transport);
-        let mut socket = self.transport.turn(read, &mut self.input, output);
+        let (output, following) = next_output(&mut self.client);
+        let mut socket = self.transport.turn(read, &mut self.input, output, following);
         // News that never ends must not keep the thread from other tasks.
         cooperative(poll_fn(move |context| {
             if mailbox.poll_arrival(context).is_ready() {
@@ -759,8 +759,8 @@ impl ConnectionTask {
     fn write_what_fits(&mut self) -> io::Result<()> {
         let mut takes_more = true;
         while takes_more && self.client.output_bytes() > 0 {
-            let output = next_output(&mut self.client, &self.transport);
-            let written = self.transport.write_now(output)?;
+            let (output, following) = next_output(&mut self.client);
+            let written = self.transport.write_now(output, following)?;
             takes_more = output.is_empty();
             self.shared.metrics.client_bytes_out.add_len(written);
             self.count_moved(written);
@@ -821,8 +821,8 @@ impl ConnectionTask {
     }
 
     async fn write_rest(&mut self) -> io::Result<()> {
-        while next_output(&mut self.client, &self.transport).len() < self.client.output_bytes() {
-            self.transport.turn(0, &mut self.input, self.client.output_piece()).await?;
+        while let (output, following @ 1..) = next_output(&mut self.client) {
+            self.transport.turn(0, &mut self.input, output, following).await?;
         }
         self.transport.finish(self.client.output()).await
     }
@@ -835,9 +835,11 @@ impl ConnectionTask {
     }
 }
 
-/// The bytes that the transport is to write next.
-fn next_output<'a>(client: &'a mut Client, transport: &Transport) -> &'a mut BytesMut {
-    if transport.is_framed() { client.output() } else { client.output_piece() }
+/// The bytes that the transport is to write next, and how many follow them.
+fn next_output(client: &mut Client) -> (&mut BytesMut, usize) {
+    let (all, piece) = (client.output_bytes(), client.output_piece());
+    let following = all - piece.len();
+    (piece, following)
 }
 
 /// Whether direct deliveries are taken out of the mailbox now.

@@ -212,7 +212,7 @@ mod tests {
         let _client = client.join().unwrap();
         let mut transport = arriving?;
         let (mut input, mut output) = (Default::default(), Default::default());
-        while transport.turn(CLIENT_READ_BYTES, &mut input, &mut output).await.unwrap().read == 0 {}
+        while transport.turn(CLIENT_READ_BYTES, &mut input, &mut output, 0).await.unwrap().read == 0 {}
         assert_eq!(&input[..], b"\x10", "what follows the handshake is read, and only that");
         Ok(origin)
     }

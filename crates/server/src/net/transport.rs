@@ -3,7 +3,6 @@
 //! Owns: reading and writing without holding buffers while nothing happens. Does not: understand the bytes.
 //! Invariants: every method may be cancelled without loss; a transport is as small as a TCP socket, whatever it is.
 
-use std::cell::RefCell;
 use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
@@ -11,11 +10,11 @@ use std::task::{Context, Poll, Waker};
 
 use bytes::{Buf, BytesMut};
 use futures_util::future::Either::{Left, Right};
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
+use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio_rustls::server::TlsStream;
 
-use crate::limits::CLIENT_READ_BYTES;
 use crate::net::pipe::Pipe;
+use crate::net::scratch;
 use crate::net::socket::{Carrier, Metered, Progress, Socket};
 use crate::net::websocket::WebSocket;
 
@@ -38,20 +37,15 @@ pub struct Tls {
     flushing: bool,
 }
 
-thread_local! {
-    /// Where sockets are read into. Belongs to the thread, so that parked connections hold no read buffer; what was
-    /// read is copied out at its exact size, so that a small message never keeps a large buffer alive.
-    static SCRATCH: RefCell<Box<[u8]>> = RefCell::new(vec![0; CLIENT_READ_BYTES].into_boxed_slice());
-}
-
 impl Transport {
     /// Waits until something was read (about `read` bytes at once, nothing for 0) or written (only if `output` has something), the stream
-    /// ended, or [`Transport::outgrows`] came true.
+    /// ended, or [`Transport::outgrows`] came true. The last packet ends `following` bytes after `output`; later calls must bring them.
     pub fn turn(
         &mut self,
         read: usize,
         input: &mut BytesMut,
         output: &mut BytesMut,
+        following: usize,
     ) -> impl Future<Output = io::Result<Progress>> + Unpin {
         match self {
             Transport::Plain(socket) => {
@@ -59,24 +53,19 @@ impl Transport {
             }
             Transport::Tls(tls) => Left(Right(poll_fn(move |cx| tls.poll_turn(cx, read, input, output)))),
             Transport::WebSocket(socket) => {
-                Right(Left(poll_fn(move |cx| socket.poll_turn(cx, read, input, output))))
+                Right(Left(poll_fn(move |cx| socket.poll_turn(cx, read, input, output, following))))
             }
             // In a box, or every connection would have room for this future.
             Transport::Pipe(pipe) => Right(Right(Box::pin(pipe.turn(read, input, output)))),
         }
     }
 
-    /// Whether each write becomes a message. Simple clients expect whole packets in one.
-    pub fn is_framed(&self) -> bool {
-        matches!(self, Transport::WebSocket(_) | Transport::Pipe(_))
-    }
-
-    /// Writes what the socket takes at once.
-    pub fn write_now(&mut self, output: &mut BytesMut) -> io::Result<usize> {
+    /// Writes what the socket takes at once. For `following`, see [`Transport::turn`].
+    pub fn write_now(&mut self, output: &mut BytesMut, following: usize) -> io::Result<usize> {
         match self {
             Transport::Plain(socket) => write_plain(socket, output),
             Transport::Tls(tls) => tls.write_now(output),
-            Transport::WebSocket(socket) => socket.write_now(output),
+            Transport::WebSocket(socket) => socket.write_now(output, following),
             Transport::Pipe(pipe) => pipe.write_now(output),
         }
     }
@@ -162,7 +151,8 @@ impl Tls {
     ) -> Poll<io::Result<Progress>> {
         let mut progress = Progress { written: self.poll_write(cx, output)?, ..Progress::default() };
         while !progress.ended && progress.read < read {
-            match poll_read(&mut self.stream, cx, read - progress.read, input) {
+            let append = |bytes: &[u8]| input.extend_from_slice(bytes);
+            match scratch::poll_read(&mut self.stream, cx, read - progress.read, append) {
                 Poll::Pending => break,
                 Poll::Ready(Ok(0)) => progress.ended = true,
                 Poll::Ready(Ok(count)) => progress.read += count,
@@ -203,28 +193,6 @@ impl Tls {
     }
 }
 
-/// So many bytes of it, or all.
-fn head(scratch: &mut [u8], bytes: usize) -> &mut [u8] {
-    let bytes = bytes.min(scratch.len());
-    scratch.split_at_mut(bytes).0
-}
-
-/// Appends at most so many bytes to `input`, and gives their number: 0 at the end. After a short read tokio waits for the socket, which
-/// saves the system call that would find it empty.
-fn poll_read(
-    stream: &mut (impl AsyncRead + Unpin),
-    cx: &mut Context<'_>,
-    bytes: usize,
-    input: &mut BytesMut,
-) -> Poll<io::Result<usize>> {
-    SCRATCH.with_borrow_mut(|scratch| {
-        let mut part = ReadBuf::new(head(scratch, bytes));
-        let polled = Pin::new(stream).poll_read(cx, &mut part);
-        input.extend_from_slice(part.filled());
-        polled.map_ok(|()| part.filled().len())
-    })
-}
-
 fn poll_plain(
     socket: &mut Socket,
     cx: &mut Context<'_>,
@@ -234,7 +202,8 @@ fn poll_plain(
 ) -> Poll<io::Result<Progress>> {
     let mut progress = Progress::default();
     if read > 0
-        && let Poll::Ready(count) = poll_read(socket, cx, read, input)?
+        && let Poll::Ready(count) =
+            scratch::poll_read(socket, cx, read, |bytes| input.extend_from_slice(bytes))?
     {
         (progress.read, progress.ended) = (count, count == 0);
     }
@@ -264,7 +233,7 @@ fn write_plain(socket: &Socket, output: &mut BytesMut) -> io::Result<usize> {
 
 /// Reads what has come and forgets it. Gives how much it was: 0 at the end, `None` when nothing is there.
 pub fn discard(socket: &Socket) -> io::Result<Option<usize>> {
-    match SCRATCH.with_borrow_mut(|scratch| socket.try_read(scratch)) {
+    match scratch::skip(socket) {
         Ok(read) => Ok(Some(read)),
         Err(error) if would_block(&error) => Ok(None),
         Err(error) => Err(error),

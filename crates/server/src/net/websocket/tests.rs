@@ -1,13 +1,14 @@
 //! WebSocket connections: what is accepted, and frames as a stream of bytes.
 
-use std::future::poll_fn;
-
-use futures_util::StreamExt;
+use futures_util::{FutureExt, SinkExt, StreamExt};
+use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream};
+use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
+use tokio_tungstenite::tungstenite::{self, Message};
 
 use super::*;
-use crate::limits::CONNECT_READ_BYTES_MAX;
+use crate::limits::{CONNECT_READ_BYTES_MAX, LARGE_CONNECT_READ_BYTES_MAX, WEBSOCKET_HEAD_BYTES_MAX};
 use crate::net::socket::{Metered, Socket};
 
 fn carrier(stream: TcpStream) -> Carrier {
@@ -40,7 +41,7 @@ async fn connect(
 
 async fn read(socket: &mut WebSocket, input: &mut BytesMut) -> Progress {
     let mut output = BytesMut::new();
-    poll_fn(|cx| socket.poll_turn(cx, crate::limits::CLIENT_READ_BYTES, input, &mut output)).await.unwrap()
+    poll_fn(|cx| socket.poll_turn(cx, crate::limits::CLIENT_READ_BYTES, input, &mut output, 0)).await.unwrap()
 }
 
 #[tokio::test]
@@ -56,7 +57,7 @@ async fn binary_frames_are_one_byte_stream_both_ways() {
     }
     assert_eq!(&input[..], b"abcdef");
     let mut output = BytesMut::from(&b"answer"[..]);
-    assert_eq!(server.write_now(&mut output).unwrap(), 6);
+    assert_eq!(server.write_now(&mut output, 0).unwrap(), 6);
     assert!(output.is_empty());
     assert_eq!(client.next().await.unwrap().unwrap(), Message::Binary("answer".into()));
     let mut last = BytesMut::from(&b"bye"[..]);
@@ -71,6 +72,7 @@ async fn text_and_protocol_errors_close_with_their_code() {
     let (mut client, mut server) = (client.unwrap(), server.unwrap());
     client.send(Message::Text("text".into())).await.unwrap();
     assert!(read(&mut server, &mut BytesMut::new()).await.ended);
+    server.finish(&mut BytesMut::new()).await.unwrap();
     let Some(Ok(Message::Close(Some(frame)))) = client.next().await else { panic!("no close frame") };
     assert_eq!(frame.code, CloseCode::Unsupported);
 
@@ -79,6 +81,7 @@ async fn text_and_protocol_errors_close_with_their_code() {
     // A frame that is not masked.
     client.get_mut().write_all(&[0x82, 0x01, 0x00]).await.unwrap();
     assert!(read(&mut server, &mut BytesMut::new()).await.ended);
+    server.finish(&mut BytesMut::new()).await.unwrap();
     let Some(Ok(Message::Close(Some(frame)))) = client.next().await else { panic!("no close frame") };
     assert_eq!(frame.code, CloseCode::Protocol);
 }
@@ -170,34 +173,40 @@ async fn frames_sent_right_behind_the_request_are_not_lost() {
 }
 
 #[tokio::test]
-async fn client_is_read_no_further_than_its_allowance_until_it_is_lifted() {
+async fn ping_is_answered_and_data_behind_it_is_read_however_small_the_turns() {
     let (client, server) = connect("/mqtt", Some("mqtt")).await;
     let (mut client, mut server) = (client.unwrap(), server.unwrap());
-    let sent = CONNECT_READ_BYTES_MAX * 2;
+    client.feed(Message::Ping("there?".into())).await.unwrap();
+    client.send(Message::Binary("ab".into())).await.unwrap();
+    let mut input = BytesMut::new();
+    poll_fn(|cx| server.poll_turn(cx, 1, &mut input, &mut BytesMut::new(), 0)).await.unwrap();
+    assert_eq!(input, "a");
+    assert_eq!(client.next().await.unwrap().unwrap(), Message::Pong("there?".into()));
+}
+
+#[tokio::test]
+async fn client_is_read_no_further_than_each_allowance_until_it_is_lifted() {
+    let (client, server) = connect("/mqtt", Some("mqtt")).await;
+    let (mut client, mut server) = (client.unwrap(), server.unwrap());
+    let messages = LARGE_CONNECT_READ_BYTES_MAX * 2 / 1000;
     let sending = tokio::spawn(async move {
-        for _ in 0..sent / 1000 {
+        for _ in 0..messages {
             client.send(Message::Binary(vec![7; 1000].into())).await.unwrap();
         }
         client
     });
     let mut input = BytesMut::new();
-    while input.len() < CONNECT_READ_BYTES_MAX - 3000 {
-        read(&mut server, &mut input).await;
+    for allowance in [CONNECT_READ_BYTES_MAX, LARGE_CONNECT_READ_BYTES_MAX] {
+        while server.stream.metered().left() > 0 {
+            read(&mut server, &mut input).now_or_never();
+            assert!(input.len() <= allowance);
+            tokio::task::yield_now().await;
+        }
+        assert!(input.len() > allowance - 3000);
+        server.widen_allowance();
     }
-    // The rest of the allowance is less than a frame: whatever comes, nothing more is read.
-    while server.stream.get_mut().metered().left() > 0 {
-        let mut output = BytesMut::new();
-        poll_fn(|cx| {
-            let _reads_or_waits =
-                server.poll_turn(cx, crate::limits::CLIENT_READ_BYTES, &mut input, &mut output);
-            Poll::Ready(())
-        })
-        .await;
-        tokio::task::yield_now().await;
-    }
-    assert!(input.len() <= CONNECT_READ_BYTES_MAX);
     server.lift_allowance();
-    while input.len() < sent / 1000 * 1000 {
+    while input.len() < messages * 1000 {
         read(&mut server, &mut input).await;
     }
     drop(sending.await.unwrap());

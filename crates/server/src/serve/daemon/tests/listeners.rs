@@ -158,9 +158,10 @@ fn every_kind_serves_its_clients_whatever_others_send_there() {
             drop(dial(&node, place, garbage));
         }
         let mut publisher = TestClient::over(open(&node, place, before, &tls), "pub", None);
-        let payload = "x".repeat(100_000);
-        publisher.publish(&format!("t/{place}"), &payload, false);
-        assert_eq!(subscriber.message(), payload);
+        // Payloads that are copied, and shared ones that leave in pieces.
+        let payloads = [10_000, 90_000, 1, 30_000].map(|times| "0123456789a".repeat(times));
+        payloads.iter().for_each(|payload| publisher.publish(&format!("t/{place}"), payload, false));
+        payloads.iter().for_each(|payload| assert!(subscriber.message() == *payload, "{place}"));
     }
     let socket = folder.path().join("mqtt.sock");
     assert!(socket.exists());
