@@ -168,7 +168,8 @@ impl Run {
         let closed = self.connection.is_closed();
         let output = self.connection.output().split();
         assert!(!self.was_closed || output.is_empty(), "nothing is added after the end");
-        self.was_closed = closed;
+        // A client that has left is still answered for what it sent before.
+        self.was_closed |= closed && !self.connection.takes_answers();
         // A CONNECT that is refused at once was perhaps of another version than this run's.
         let versions = [ProtocolVersion::V31, ProtocolVersion::V311, ProtocolVersion::V5];
         let fits = |version| self.version == version || !self.connected;
