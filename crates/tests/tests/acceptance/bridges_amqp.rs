@@ -39,6 +39,9 @@ fn amqp_bridges_lose_nothing_when_rabbitmq_restarts_under_load() {
             .apply_flow(&out, &format!("from = {{ topics = [\"{out}\"] }}\nto = {{ {} }}", keys(&out)))
             .unwrap();
         cluster.wait_flow_dry(&out).unwrap();
+        // A killed RabbitMQ can forget a queue that it has just created, with all its messages.
+        assert!(rhea.drain(&rabbit, &format!("/queue/{out}")).unwrap().is_empty());
+        rabbit.control(&["eval", "ok = mnesia:sync_log()."]).unwrap();
         for (name, more) in [(&plain, ""), (&once, ", once = \"7d\"")] {
             let flow = format!("from = {{ {}{more} }}\nto = {{ topic = \"{name}\" }}", keys(name));
             cluster.apply_flow(name, &flow).unwrap();
