@@ -21,5 +21,6 @@ mod payload;
 mod random;
 pub mod runner;
 mod sites;
+mod trace;
 mod workload;
 mod world;

@@ -7,11 +7,11 @@
 
 use core::time::Duration;
 use std::hash::{Hash, Hasher};
-use std::io::Write;
 
 use quorate_codec::{TopicFilter, TopicName};
 
 use crate::marks::Marks;
+use crate::trace::trace_line;
 
 /// A connection of a client, unique in a run.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -257,11 +257,6 @@ impl History {
 
 fn trace(at: Duration, event: &Event) {
     trace_line(at, &format!("{event:?}"));
-}
-
-/// Prints a line of a replay. Whoever reads it may have read enough.
-pub fn trace_line(at: Duration, what: &str) {
-    drop(writeln!(std::io::stdout(), "{:>10.6} {what}", at.as_secs_f64()));
 }
 
 /// FNV-1a: the standard hasher's result may change with the toolchain.

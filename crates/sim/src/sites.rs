@@ -27,8 +27,9 @@ use quorate_state::ClusterConfig;
 use crate::agenda::Agenda;
 use crate::client::text;
 use crate::mutant::Mutant;
-use crate::oracle::{Fnv, trace_line};
+use crate::oracle::Fnv;
 use crate::random::Random;
+use crate::trace::trace_line;
 use crate::world::Settings;
 
 /// How often links are looked after, clients act and the operator looks.

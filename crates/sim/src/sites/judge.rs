@@ -13,6 +13,10 @@ use quorate_state::{GroupId, LogIndex, SiteTerm, StreamId};
 
 use super::disk::FIRST;
 use super::{NAMES, Sites};
+use crate::trace::{commands_of, trace_line};
+
+/// The lag that a standby shows grows while nothing happens there.
+const LAG_GROWS: &str = "D17-lag-grows";
 
 /// At the same position of the same reign, all replicas of both sites have the same state.
 pub(super) const PREFIX: &str = "D17-standby-is-prefix";
@@ -60,17 +64,30 @@ impl Sites {
             if std::mem::replace(&mut self.judge.roles[site], role) != role {
                 self.note(format!("{name} is {role:?}"));
             }
-            // A process that stands still shows nobody a lag: what it holds is as old as its last tick.
+            // A process that stands still shows nobody a lag.
             let is_running = self.hosts[place].paused_until + TICK <= self.now;
             if let (Some((Role::Standby, _)), Some(lag)) = (role, status.lag.filter(|_| is_running)) {
                 // Clocks run up to a tenth apart.
                 let complete_at = &mut self.judge.complete_at[site];
                 *complete_at = self.now.saturating_sub(lag * 11 / 10).max(*complete_at);
+                self.check_lag_grows(place, lag);
             }
         }
         if self.random.permille(200) {
             let place = self.random.below(self.hosts.len());
             self.check_replicas(place);
+        }
+    }
+
+    fn check_lag_grows(&mut self, place: usize, lag: Duration) {
+        let host = &self.hosts[place];
+        let later =
+            host.process.as_ref().and_then(|it| it.node.site_status(false, host.clock(self.now) + TICK).lag);
+        if later < Some(lag + TICK) {
+            self.breaks(
+                LAG_GROWS,
+                format!("{} shows a lag of {lag:?}, and {later:?} a tick later", self.name(place)),
+            );
         }
     }
 
@@ -92,6 +109,13 @@ impl Sites {
                     shadow.skip(entry.index);
                 }
                 if let Some(progress) = shadow.progress() {
+                    if self.is_traced {
+                        let (name, commands) = (NAMES[site], commands_of(&entry.data));
+                        trace_line(
+                            self.now,
+                            &format!("{name} has {}/{}: {commands}", group.0, progress.position.0),
+                        );
+                    }
                     let hash = progress.position.0.is_multiple_of(HASH_EVERY).then(|| shadow.shared_hash());
                     self.check_state(place, (group, progress, hash));
                 }

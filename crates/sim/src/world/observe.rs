@@ -204,7 +204,7 @@ impl World {
                     )
                 })
                 .collect();
-            crate::oracle::trace_line(
+            crate::trace::trace_line(
                 self.now,
                 &format!(
                     "DEBUG node {} lease {:?} now {:?} routes {m:?} {c:?}",

@@ -16,7 +16,7 @@ use quorate_node::edge::{ClientEvent, ClientRequest};
 use quorate_node::peer::PeerMessage;
 use quorate_node::routing::HAND_OVERS;
 use quorate_node::{Action, Event as NodeEvent};
-use quorate_state::{BackupId, Batch, Changes, Command, ConnId, GroupId, Incarnation, LogIndex, NodeId};
+use quorate_state::{BackupId, Changes, Command, ConnId, GroupId, Incarnation, LogIndex, NodeId};
 use quorate_storage::carry::CarryError;
 use quorate_storage::checkpoint::memory::MemoryCheckpoints;
 use quorate_storage::snapshot::{Chunk, Content};
@@ -30,6 +30,7 @@ use crate::marks::Mark;
 use crate::mutant::Mutant;
 use crate::network::Lane;
 use crate::oracle::Event;
+use crate::trace::commands_of;
 
 /// Raft's message that hands a group on, as its engine numbers it, and its entries that change membership.
 const RAFT_TIMEOUT_NOW: i32 = 14;
@@ -902,26 +903,6 @@ fn stage_chunks(
         }
     }
     Ok(())
-}
-
-/// What a reader of a trace wants to know of an entry.
-fn commands_of(data: &Bytes) -> String {
-    let Ok(batch) = Batch::decode(data) else { return "no batch".to_owned() };
-    let mut shown = Vec::new();
-    for segment in batch.segments {
-        for (seq, command) in (segment.first.0..).zip(segment.commands) {
-            let what = match command {
-                Command::Publish { message, .. } => {
-                    let (id, _) = crate::payload::read(&message.payload);
-                    format!("publish {id:?} to {}", message.topic.as_str())
-                }
-                other => format!("{other:?}"),
-            };
-            shown.push(format!("{:?} {seq}: {what}", segment.stream));
-        }
-    }
-    shown.extend(batch.leader.iter().map(|command| format!("{command:?}")));
-    shown.join("; ")
 }
 
 fn record_of(record: LogRecord) -> Record {

@@ -99,7 +99,8 @@ impl Node {
                 serves: self.partner_nodes().filter_map(|(_, report)| report).all(|report| report.serves),
             }),
             arbiter: self.arbiter_state(),
-            lag: self.own_lag().or(told),
+            // The last event may be a tick ago, or a stall.
+            lag: self.own_lag().map(|lag| lag + now.saturating_sub(self.now)).or(told),
             lag_bytes: groups.clone().filter_map(lacking).sum(),
             trouble: self.site_trouble(),
             refills: self.site.steering.refills,
