@@ -53,6 +53,9 @@ const FAULTS_FROM: Duration = Duration::from_millis(2500);
 /// Within this time after healing, every group has one leader and every node its lease.
 const LIVENESS: Duration = Duration::from_secs(10);
 
+/// Within this time, replicas have moved too. A replacement, a new node and the rebalancing for it can follow each other.
+const SETTLING: Duration = Duration::from_secs(15);
+
 /// Clients go on publishing so long after healing.
 const PUBLISH_AFTER_HEALING: Duration = Duration::from_millis(2500);
 
@@ -125,7 +128,7 @@ pub struct Settings {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Phase {
     Faults,
-    Healed { since: Duration, live: bool },
+    Healed { since: Duration, serves: bool, live: bool },
     Draining { since: Duration },
     FinalReads { since: Duration },
     Done,
@@ -381,7 +384,7 @@ impl World {
 
     fn heal(&mut self) {
         self.note(|| "---- everything is healed".to_owned());
-        self.phase = Phase::Healed { since: self.now, live: false };
+        self.phase = Phase::Healed { since: self.now, serves: false, live: false };
         self.end_all_faults();
         self.schedule(Duration::from_millis(100), Occurrence::Poll);
     }
@@ -389,7 +392,7 @@ impl World {
     fn poll(&mut self) {
         match self.phase {
             Phase::Faults | Phase::Done => return,
-            Phase::Healed { since, live } => self.poll_healed(since, live),
+            Phase::Healed { since, serves, live } => self.poll_healed(since, serves, live),
             Phase::Draining { since } => self.poll_draining(since),
             Phase::FinalReads { since } => {
                 if self.now.saturating_sub(since) > Duration::from_secs(12) {
@@ -402,14 +405,17 @@ impl World {
         self.schedule(Duration::from_millis(100), Occurrence::Poll);
     }
 
-    fn poll_healed(&mut self, since: Duration, live: bool) {
+    fn poll_healed(&mut self, since: Duration, serves: bool, live: bool) {
         let passed = self.now.saturating_sub(since);
         self.restore_duties();
         let unready = if live { None } else { self.unready() };
         let live = unready.is_none();
-        self.phase = Phase::Healed { since, live };
-        if let Some(why) = unready.filter(|_| passed > LIVENESS) {
+        let unserved = if serves { None } else { self.unserved() };
+        self.phase = Phase::Healed { since, serves: unserved.is_none(), live };
+        if let Some(why) = unserved.filter(|_| passed > LIVENESS) {
             self.give_up("one leader per group and a lease on every node within 10 s of healing", why);
+        } else if let Some(why) = unready.filter(|_| passed > SETTLING) {
+            self.give_up("all replicas in their places within 15 s of healing", why);
         } else if live && passed >= PUBLISH_AFTER_HEALING {
             self.note(|| "---- clients stop publishing".to_owned());
             for client in &mut self.clients {

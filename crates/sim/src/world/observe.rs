@@ -110,8 +110,22 @@ impl World {
         }
     }
 
-    /// Why the cluster is not whole; `None` when every node has its lease and every group one leader.
+    /// Why the cluster is not whole; `None` when it serves and no replica moves.
     pub(super) fn unready(&self) -> Option<String> {
+        self.unserved().or_else(|| {
+            self.hosts.iter().find_map(|host| {
+                let node = &host.process.as_ref()?.node;
+                let groups = node.status(false, host.clock(self.now)).groups;
+                let mut led = groups.iter().filter(|group| group.leader.is_some());
+                let moving =
+                    led.find(|group| !group.learners.is_empty() || !group.voters.contains(&node.id()))?;
+                Some(format!("group {} on node {} is not settled", moving.group, host.node))
+            })
+        })
+    }
+
+    /// `None` when every node has its lease and every group one leader.
+    pub(super) fn unserved(&self) -> Option<String> {
         let mut leaders: BTreeMap<u32, NodeId> = BTreeMap::new();
         for host in &self.hosts {
             let Some(process) = &host.process else { return Some(format!("host {} is down", host.place)) };
@@ -123,9 +137,6 @@ impl World {
                 let Some(leader) = group.leader else { continue };
                 if *leaders.entry(group.group.0).or_insert(leader) != leader {
                     return Some(format!("group {} has two leaders", group.group));
-                }
-                if !group.learners.is_empty() || !group.voters.contains(&process.node.id()) {
-                    return Some(format!("group {} on node {} is not settled", group.group, host.node));
                 }
             }
         }
