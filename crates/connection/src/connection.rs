@@ -23,10 +23,7 @@ use crate::delivery::{Delivery, NotSent, parts};
 use crate::flow_control::{Awaits, Inbound, Outbound, PublishToken};
 use crate::handshake;
 use crate::keep_alive::KeepAlive;
-use crate::limits::{
-    CONNECT_HEAD_BYTES, LATE_MAX, LOOK_AGAIN, OUTPUT_PIECE_BYTES, PACKET_DEADLINE_BYTES,
-    SHARED_PAYLOAD_BYTES_MIN,
-};
+use crate::limits::{CONNECT_HEAD_BYTES, OUTPUT_PIECE_BYTES, SHARED_PAYLOAD_BYTES_MIN};
 use crate::observer::{Observer, PacketRecord};
 use crate::output::Output;
 use crate::timer::{Timer, TimerTable};
@@ -36,6 +33,7 @@ pub use auth::AuthStep;
 use auth::Exchange;
 
 mod auth;
+mod deadlines;
 
 /// What the client wants.
 #[derive(Debug)]
@@ -127,6 +125,7 @@ pub struct Connection {
     keep_alive: KeepAlive,
     /// What the packet that has begun was given.
     packet_deadline: Duration,
+    packet_deadline_waived: bool,
     inbound: Inbound,
     outbound: Outbound,
     inbound_aliases: InboundAliases,
@@ -166,6 +165,7 @@ impl Connection {
             timers,
             keep_alive: KeepAlive::default(),
             packet_deadline: config.packet_deadline,
+            packet_deadline_waived: false,
             inbound: Inbound::new(config.receive_max),
             outbound: Outbound::new(None),
             inbound_aliases: InboundAliases::default(),
@@ -235,22 +235,6 @@ impl Connection {
             Phase::Closed => input.clear(),
             Phase::Open => self.paused = true,
             Phase::Opening | Phase::Asked | Phase::Challenged => {}
-        }
-    }
-
-    /// A packet has begun. How long it may take is known when its length is.
-    fn await_packet(&mut self, input: &BytesMut, now: Duration) {
-        if input.is_empty() {
-            return;
-        }
-        let more = quorate_codec::announced_len(input).unwrap_or(0) / PACKET_DEADLINE_BYTES;
-        let deadline = self.config.packet_deadline * u32::try_from(more + 1).unwrap_or(u32::MAX);
-        if !self.timers.runs(Timer::Packet) {
-            self.packet_deadline = deadline;
-            self.timers.set(Timer::Packet, now, deadline);
-        } else if deadline > self.packet_deadline {
-            self.timers.put_off(Timer::Packet, deadline - self.packet_deadline);
-            self.packet_deadline = deadline;
         }
     }
 
@@ -436,78 +420,6 @@ impl Connection {
         self.leave(CloseCause::Disconnect(disconnect.reason), expiry_s);
     }
 
-    /// A deadline has passed. Harmless when called early.
-    ///
-    /// A deadline for the client that is noticed late is moved by LOOK_AGAIN: this machine was busy, and what the client
-    /// sent in time may wait in the socket.
-    pub fn handle_timeout(&mut self, now: Duration) {
-        while let Some((timer, late)) = self.timers.expired(now) {
-            let cause = CloseCause::Deadline(timer);
-            match timer {
-                Timer::Connect | Timer::Packet | Timer::KeepAlive if late > LATE_MAX => {
-                    self.timers.set(timer, now, LOOK_AGAIN);
-                }
-                // Nobody has said who they are: there is no answer.
-                Timer::Connect => self.end(cause, None),
-                // The next attempt may get one: see `handshake::may_refuse`.
-                Timer::Answer => self.end(cause, None),
-                Timer::Packet if self.reading != Reading::Open => self.restart_packet(now),
-                Timer::Packet => {
-                    let explanation = Explanation::text("packet not completed in time");
-                    self.write_disconnect(ReasonCode::UNSPECIFIED_ERROR, explanation);
-                    self.end(cause, None);
-                }
-                // What the client sent meanwhile may be unread: it has one more interval. While it sends a packet it cannot send
-                // another one: that has a deadline of its own.
-                Timer::KeepAlive
-                    if self.paused || self.reading != Reading::Open || self.timers.runs(Timer::Packet) =>
-                {
-                    self.paused = !self.wants_read();
-                    self.restart_keep_alive(now);
-                }
-                // [MQTT-3.1.2-22]
-                Timer::KeepAlive => {
-                    self.write_disconnect(ReasonCode::KEEP_ALIVE_TIMEOUT, Explanation::default());
-                    self.end(cause, None);
-                }
-                Timer::Output if (self.output.len() as u64) < self.untaken => self.restart_output(now),
-                // Whoever takes nothing could not read why.
-                Timer::Output => self.end(cause, None),
-            }
-        }
-    }
-
-    /// Whether the caller reads from now on. To be said before it waits, as often as it changes. The client's silence
-    /// counts again from the moment at which the caller reads again.
-    pub fn set_reading(&mut self, reading: Reading, now: Duration) {
-        if reading == self.reading || self.phase == Phase::Closed {
-            return;
-        }
-        let before = std::mem::replace(&mut self.reading, reading);
-        match reading {
-            Reading::Open => {
-                if self.timers.runs(Timer::KeepAlive) {
-                    self.restart_keep_alive(now);
-                }
-                if self.timers.runs(Timer::Packet) {
-                    self.restart_packet(now);
-                }
-            }
-            Reading::Blocked => self.restart_output(now),
-            Reading::Busy => {}
-        }
-        if before == Reading::Blocked {
-            self.timers.stop(Timer::Output);
-        }
-    }
-
-    /// A client that takes none of its output is closed as soon as a silent one would be.
-    pub fn hold_output_to_keep_alive(&mut self) {
-        let silence_max = self.keep_alive.silence_max(&self.config);
-        let deadline = &mut Arc::make_mut(&mut self.config).output_deadline;
-        *deadline = silence_max.map_or(*deadline, |silence| silence.min(*deadline));
-    }
-
     /// The client's side of the socket is closed.
     pub fn handle_eof(&mut self) {
         self.leave(CloseCause::Eof, None);
@@ -529,11 +441,6 @@ impl Connection {
     #[cfg(test)]
     pub(crate) fn events_capacity(&self) -> usize {
         self.events.capacity()
-    }
-
-    /// When to call [`Connection::handle_timeout`].
-    pub fn poll_timeout(&self) -> Option<Duration> {
-        self.timers.next()
     }
 
     /// All bytes for the client. The caller takes out what it has written.
@@ -879,21 +786,6 @@ impl Connection {
             self.phase = Phase::Closed;
             self.cause = Some(cause);
             self.timers.clear();
-        }
-    }
-
-    fn restart_packet(&mut self, now: Duration) {
-        self.timers.set(Timer::Packet, now, self.packet_deadline);
-    }
-
-    fn restart_output(&mut self, now: Duration) {
-        self.untaken = self.output.len() as u64;
-        self.timers.set(Timer::Output, now, self.config.output_deadline);
-    }
-
-    fn restart_keep_alive(&mut self, now: Duration) {
-        if let Some(silence_max) = self.keep_alive.silence_max(&self.config) {
-            self.timers.set(Timer::KeepAlive, now, silence_max);
         }
     }
 

@@ -384,6 +384,11 @@ impl Client {
         self.connection.set_reading(reading, now);
     }
 
+    /// See [`Connection::waive_packet_deadline`].
+    pub fn waive_packet_deadline(&mut self, waived: bool) {
+        self.connection.waive_packet_deadline(waived);
+    }
+
     /// Whether there is more to do as soon as the `ClientOutput` is carried out: then call [`Client::handle_timeout`]
     /// without waiting.
     #[must_use]

@@ -126,6 +126,21 @@ fn large_packet_has_longer_and_keeps_the_connection_alive_meanwhile() {
 }
 
 #[test]
+fn packet_whose_deadline_is_waived_ends_by_keep_alive_or_when_the_waiver_does() {
+    for (still_waived, timer) in [(true, Timer::KeepAlive), (false, Timer::Packet)] {
+        let mut pair = Pair::open(Config::default(), Connect { keep_alive_s: 80, ..connect(V5) });
+        pair.send(&Packet::PingReq);
+        pair.send_bytes(&[0x30, 100]);
+        pair.connection.waive_packet_deadline(true);
+        (0..119).for_each(|_| pair.pass(Duration::from_secs(1)));
+        assert!(!pair.connection.is_closed());
+        pair.connection.waive_packet_deadline(still_waived);
+        pair.pass(Duration::from_secs(1));
+        assert_eq!(pair.connection.close_cause(), Some(CloseCause::Deadline(timer)));
+    }
+}
+
+#[test]
 fn packet_deadline_begins_anew_with_each_packet() {
     let mut pair = Pair::open(Config::default(), connect(V5));
     for _ in 0..10 {

@@ -335,6 +335,7 @@ impl ConnectionTask {
         let lacks = if self.pass().is_some() { None } else { self.reserved.lacks(&self.input) };
         self.reserved.allocate(&mut self.input);
         let read = self.declare_reading(lacks.is_some());
+        self.review_packet_deadline();
         self.arm(sleep.as_mut());
         let (mailbox, login) = (&self.mailbox, &mut self.login);
         let mut room =
@@ -409,6 +410,12 @@ impl ConnectionTask {
             Pressure::None => CLIENT_READ_BYTES,
             Pressure::High | Pressure::Full => PRESSED_READ_BYTES,
         }
+    }
+
+    /// A WebSocket message may take as long as Keep Alive allows, unless it keeps others waiting for room.
+    fn review_packet_deadline(&mut self) {
+        self.client
+            .waive_packet_deadline(self.transport.is_within_message() && !self.reserved.is_contended());
     }
 
     /// Something can be done without waiting.
@@ -781,6 +788,7 @@ impl ConnectionTask {
         }
         let due = self.client.poll_timeout().is_some_and(|time| self.shared.clock.now() >= time);
         if due {
+            self.review_packet_deadline();
             let (client, out) = (&mut self.client, self.out.get());
             self.shared.with_context(|context, now| client.handle_timeout(context, out, now));
         }

@@ -56,6 +56,11 @@ impl Reserved {
         packet.filter(|bytes| has != Some(*bytes))
     }
 
+    /// Whether this connection has room, and none is left for others. A waiter takes what is free, even if that is too little.
+    pub fn is_contended(&self) -> bool {
+        self.0.as_deref().is_some_and(|(_, permits)| permits.semaphore().available_permits() == 0)
+    }
+
     /// Grows `input` to the reserved size, and a last read beyond it. Growing with each read would copy the packet twice.
     pub fn allocate(&self, input: &mut BytesMut) {
         let Some((bytes, _)) = self.0.as_deref() else { return };
@@ -88,8 +93,9 @@ mod tests {
         tokio::select! {
             biased;
             () = large.reserve(other, &mut second) => panic!("there is no room for both"),
-            () = std::future::ready(()) => (),
+            is_contended = async { first.is_contended() } => assert!(is_contended),
         }
+        assert!(!first.is_contended(), "the other has given up");
         assert_eq!(first.lacks(&[0xc0]), None, "the packet is over");
         large.reserve(other, &mut second).await;
         assert_eq!(second.lacks(&publish(1_000_000)), None);

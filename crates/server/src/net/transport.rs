@@ -96,6 +96,11 @@ impl Transport {
         }
     }
 
+    /// Whether a WebSocket message has begun and not ended.
+    pub fn is_within_message(&self) -> bool {
+        matches!(self, Transport::WebSocket(socket) if socket.is_within_message())
+    }
+
     /// There is room for a large CONNECT, from the next turn on.
     pub fn widen_allowance(&mut self) {
         match self {

@@ -53,6 +53,11 @@ impl WebSocket {
         self.stream.metered_ref().outgrows()
     }
 
+    /// See [`super::transport::Transport::is_within_message`].
+    pub fn is_within_message(&self) -> bool {
+        self.decoder.is_within_message()
+    }
+
     /// There is room for a large CONNECT.
     pub fn widen_allowance(&mut self) {
         self.stream.metered().widen();

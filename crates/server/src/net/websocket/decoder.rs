@@ -41,6 +41,10 @@ impl Decoder {
         self.closed.as_deref()
     }
 
+    pub(super) fn is_within_message(&self) -> bool {
+        self.fragmented_bytes.is_some() || matches!(self.frame, Some(Frame { opcode: OpCode::Data(_), .. }))
+    }
+
     /// Appends the data in `wire` to `data`, and calls `pinged` with the body of each Ping.
     pub(super) fn decode(&mut self, mut wire: &[u8], data: &mut BytesMut, mut pinged: impl FnMut(&[u8])) {
         while !wire.is_empty() && self.closed.is_none() {
@@ -130,10 +134,12 @@ pub(super) fn close_body(code: CloseCode) -> Vec<u8> {
 
 /// A well-formed Close is echoed.
 fn answer_to_close(body: &[u8]) -> Vec<u8> {
-    let is_well_formed = body.split_first_chunk().map_or(body.is_empty(), |(code, reason)| {
-        CloseCode::from(u16::from_be_bytes(*code)).is_allowed() && str::from_utf8(reason).is_ok()
-    });
-    if is_well_formed { body.into() } else { close_body(CloseCode::Protocol) }
+    match body.split_first_chunk() {
+        None if body.is_empty() => Vec::new(),
+        Some((_, reason)) if str::from_utf8(reason).is_err() => close_body(CloseCode::Unsupported),
+        Some((code, _)) if CloseCode::from(u16::from_be_bytes(*code)).is_allowed() => body.into(),
+        _ => close_body(CloseCode::Protocol),
+    }
 }
 
 #[cfg(test)]
@@ -190,6 +196,25 @@ mod tests {
     }
 
     #[test]
+    fn message_lasts_from_its_first_header_to_its_last_byte() {
+        let mut decoder = Decoder::new(10);
+        for (first, expected) in [
+            (0x82, [true, false]),
+            (0x89, [false; 2]),
+            (0x02, [true; 2]),
+            (0x89, [true; 2]),
+            (0x80, [true, false]),
+        ] {
+            let wire = masked(first, b"ab");
+            let within = <[&[u8]; 2]>::from(wire.split_at(wire.len() - 1)).map(|part| {
+                decoder.decode(part, &mut BytesMut::new(), |_| ());
+                decoder.is_within_message()
+            });
+            assert_eq!(within, expected, "{first:#x}");
+        }
+    }
+
+    #[test]
     fn close_is_echoed_and_ends_the_stream() {
         for body in [&b""[..], b"\x03\xe9", b"\x0f\xa0bye"] {
             let frames = [masked(0x82, b"a"), masked(0x88, body), masked(0x82, b"b")];
@@ -213,7 +238,7 @@ mod tests {
             ("long ping", vec![masked(0x89, &[b'x'; 126])], 1002),
             ("half a close code", vec![masked(0x88, b"\x03")], 1002),
             ("close code 1005", vec![masked(0x88, b"\x03\xed")], 1002),
-            ("reason that is not UTF-8", vec![masked(0x88, b"\x03\xe8\xff")], 1002),
+            ("reason that is not UTF-8", vec![masked(0x88, b"\x03\xe8\xff")], 1003),
             ("large fragments", vec![masked(0x02, b"a"), masked(0x80, &vec![b'x'; 70_000])], 1009),
             ("largest length", vec![masked(0x02, b"a"), vec![0x80], vec![0xff; 13]], 1009),
         ] {
