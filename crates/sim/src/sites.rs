@@ -12,6 +12,7 @@ mod fill;
 mod judge;
 mod links;
 mod operator;
+mod outgoing;
 mod publishers;
 mod shell;
 mod subscribers;
@@ -88,7 +89,7 @@ pub struct Sites {
     hosts: Vec<shell::Host>,
     links: links::Links,
     subscribers: [subscribers::Subscriber; fates::SUBSCRIBERS],
-    device: publishers::Outgoing,
+    device: outgoing::Outgoing,
     fill: fill::Fill,
     operator: operator::Operator,
     judge: judge::Judge,
@@ -120,7 +121,7 @@ impl Sites {
             hosts: (0..2 * shape.nodes).map(|_| shell::Host::new(&mut random)).collect(),
             links: links::Links::default(),
             subscribers: Default::default(),
-            device: publishers::Outgoing::default(),
+            device: outgoing::Outgoing::default(),
             fill: fill::Fill::default(),
             operator: operator::Operator::new(&mut random, shape.waits_for_both, mutant),
             judge: judge::Judge::default(),

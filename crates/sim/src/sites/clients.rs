@@ -16,7 +16,7 @@ use quorate_state::definitions::Revision;
 use quorate_state::{ConnId, Incarnation, NodeId, Owner, SiteTerm};
 
 use super::Sites;
-use super::publishers::Outgoing;
+use super::outgoing::Outgoing;
 use crate::client::text;
 
 const VERSION: ProtocolVersion = ProtocolVersion::V5;

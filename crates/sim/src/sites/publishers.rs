@@ -2,53 +2,20 @@
 //!
 //! A *resident* sits on each node that serves, so no cut keeps it from a site that wrongly acknowledges. It repeats nothing.
 //! The *device* roams with a durable session, and finishes its QoS 2 exchanges wherever it arrives. *Visitors* leave wills.
-//! Owns: what they send, and their packet identifiers. Does not: judge; see `fates`.
+//! Owns: what they send. Does not: judge; see `fates`.
 
 use core::time::Duration;
 
 use bytes::Bytes;
-use quorate_codec::{Connect, Packet, PacketId, Publish, PublishQoS, QoS, TopicName, Will};
+use quorate_codec::{Connect, Packet, Publish, PublishQoS, QoS, TopicName, Will};
 
 use super::Sites;
 use super::clients::{Connection, Who, durable};
 use super::fates::{Sequence, Topic};
+use super::outgoing::Outgoing;
 use crate::client::{ack, text};
 use crate::oracle::MessageId;
 use crate::payload;
-
-/// Messages of one publisher without an answer.
-const UNANSWERED_MAX: u16 = 8;
-
-/// A publisher's open exchanges, oldest first.
-#[derive(Default)]
-pub(super) struct Outgoing(Vec<Exchange>);
-
-struct Exchange {
-    packet_id: PacketId,
-    /// The message and its packet, until the first answer.
-    unanswered: Option<(usize, Publish)>,
-}
-
-impl Outgoing {
-    /// The lowest, so that a site which wrongly remembers one soon drops a message.
-    fn free_packet_id(&self) -> Option<PacketId> {
-        (1..=UNANSWERED_MAX).filter_map(PacketId::new).find(|id| self.0.iter().all(|it| it.packet_id != *id))
-    }
-
-    /// Returns the message that a packet acknowledges, and the packet that must follow.
-    fn answer(&mut self, packet: &Packet) -> Option<(usize, Option<Packet>)> {
-        let (Packet::PubAck(answer) | Packet::PubRec(answer) | Packet::PubComp(answer)) = packet else {
-            return None;
-        };
-        let at = self.0.iter().position(|it| it.packet_id == answer.packet_id)?;
-        let accepted = self.0[at].unanswered.take().filter(|_| !answer.reason.is_failure());
-        let goes_on = accepted.is_some() && matches!(packet, Packet::PubRec(_));
-        if !goes_on {
-            self.0.remove(at);
-        }
-        Some((accepted?.0, goes_on.then(|| Packet::PubRel(ack(answer.packet_id)))))
-    }
-}
 
 impl Sites {
     pub(super) fn tend_publishers(&mut self) {
@@ -117,7 +84,7 @@ impl Sites {
             properties: None,
             payload: body(number),
         };
-        outgoing.0.push(Exchange { packet_id, unanswered: Some((number, publish.clone())) });
+        outgoing.begin(packet_id, number, publish.clone());
         connection.send(&Packet::Publish(publish));
         self.published(place, topic, (topic == Topic::Common).then_some(Sequence { conn, is_once }));
         Some(())
@@ -141,9 +108,9 @@ impl Sites {
     /// [MQTT-4.4.0-1]
     fn resend(&mut self, connection: &mut Connection, is_session_present: bool) {
         if !is_session_present {
-            self.device.0.clear();
+            self.device = Outgoing::default();
         }
-        for exchange in &self.device.0 {
+        for exchange in self.device.exchanges() {
             connection.send(&match &exchange.unanswered {
                 Some((message, publish)) => {
                     self.fates.resent(*message);
