@@ -1,7 +1,5 @@
 //! Any bytes as values of AMQP: reading ends, takes bytes from the front, and finds no more items than there are bytes.
-#![no_main]
-
-use libfuzzer_sys::fuzz_target;
+#![cfg_attr(not(test), no_main)]
 
 // The module is private to the bridge, and needs nothing else of it.
 #[allow(dead_code)]
@@ -13,9 +11,12 @@ use value::Value;
 /// Bounds the work on one input: each level of a nested value reads its bytes again.
 const VISITS_MAX: usize = 10_000;
 
-fuzz_target!(|input: &[u8]| {
+#[cfg(not(test))]
+libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz(input));
+
+pub(crate) fn fuzz(input: &[u8]) {
     walk(input);
-});
+}
 
 fn walk(input: &[u8]) {
     let mut rest = input;

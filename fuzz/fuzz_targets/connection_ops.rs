@@ -1,13 +1,12 @@
 //! Any mix of what a client sends and a broker decides: no panic, whole packets out, and silence after the end.
 //!
 //! Input: operations, see the loop. Tokens are given back in order, as the connection demands.
-#![no_main]
+#![cfg_attr(not(test), no_main)]
 
 use core::time::Duration;
 use std::collections::VecDeque;
 
 use bytes::BytesMut;
-use libfuzzer_sys::fuzz_target;
 use quorate_codec::{
     Ack, Connect, Limits, Packet, PacketId, ProtocolVersion, Publish, PublishQoS, ReasonCode, Role, Text,
     TopicName, decode, encode,
@@ -15,14 +14,17 @@ use quorate_codec::{
 use quorate_connection::{Accept, Config, Connection, Delivery, Event, PublishToken, Reading};
 use quorate_fuzz::Bytes;
 
-fuzz_target!(|input: &[u8]| {
+#[cfg(not(test))]
+libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz(input));
+
+pub(crate) fn fuzz(input: &[u8]) {
     let mut bytes = Bytes::new(input);
     let mut run = Run::new(&mut bytes);
     while !bytes.is_empty() {
         run.step(&mut bytes);
         run.check();
     }
-});
+}
 
 struct Run {
     connection: Connection,
@@ -143,7 +145,9 @@ impl Run {
                 self.connection.handle_timeout(self.now);
             }
             13 => {
-                let reading = [Reading::Open, Reading::Busy, Reading::Blocked][bytes.below(3)];
+                let choice = bytes.below(6);
+                let reading = [Reading::Open, Reading::Busy, Reading::Blocked][choice % 3];
+                self.connection.waive_packet_deadline(choice >= 3);
                 self.connection.set_reading(reading, self.now);
             }
             14 if bytes.below(4) == 0 => self.connection.close(ReasonCode::SERVER_SHUTTING_DOWN),

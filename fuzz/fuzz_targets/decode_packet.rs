@@ -1,16 +1,18 @@
 //! Any bytes as the stream of one connection: no panic, and the same packets however the stream is cut.
 //!
 //! Input: one byte that chooses version, sender and first packet or not, then the stream.
-#![no_main]
+#![cfg_attr(not(test), no_main)]
 
 use bytes::BytesMut;
-use libfuzzer_sys::fuzz_target;
 use quorate_codec::{DecodeError, Limits, Packet, ProtocolVersion, Role, decode, decode_first};
 
 /// Longest stream that is also fed byte by byte, which takes time in proportion to its square.
 const BY_BYTES_MAX: usize = 2_048;
 
-fuzz_target!(|input: &[u8]| {
+#[cfg(not(test))]
+libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz(input));
+
+pub(crate) fn fuzz(input: &[u8]) {
     let Some((choice, stream)) = input.split_first() else {
         return;
     };
@@ -27,7 +29,7 @@ fuzz_target!(|input: &[u8]| {
         let by_bytes = read(&bytes, version, sender, first);
         assert_eq!(whole, by_bytes, "what is read does not depend on how the stream is cut");
     }
-});
+}
 
 /// The packets of a stream that comes in these parts, and the error that ends it.
 fn read(

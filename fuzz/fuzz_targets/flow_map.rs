@@ -1,18 +1,20 @@
 //! Any JSON as a flow's definition, and any bytes as a payload: a problem, a reason, or a row that a database can take.
 //!
 //! Input: the definition, a line feed, the payload.
-#![no_main]
+#![cfg_attr(not(test), no_main)]
 
 use bytes::Bytes;
-use libfuzzer_sys::fuzz_target;
 use quorate_codec::{QoS, Text, TopicName};
 use quorate_flow::definition::Flow;
 use quorate_flow::message::Message;
 use quorate_flow::value::{Kind, Value};
 
-fuzz_target!(|input: &[u8]| {
+#[cfg(not(test))]
+libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz(input));
+
+pub(crate) fn fuzz(input: &[u8]) {
     map(input);
-});
+}
 
 fn map(input: &[u8]) {
     let mut parts = input.splitn(2, |byte| *byte == b'\n');

@@ -1,13 +1,15 @@
 //! Any texts as Mosquitto's files: an import that succeeds can be applied, written as text, and repeated without effect.
 //!
 //! Input: the password file, a zero byte, the ACL file.
-#![no_main]
+#![cfg_attr(not(test), no_main)]
 
-use libfuzzer_sys::fuzz_target;
 use quorate_access::mosquitto::{Files, import};
 use quorate_access::{Policy, WallTime};
 
-fuzz_target!(|input: &[u8]| {
+#[cfg(not(test))]
+libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz(input));
+
+pub(crate) fn fuzz(input: &[u8]) {
     let Ok(text) = std::str::from_utf8(input) else { return };
     let mut parts = text.splitn(2, '\0');
     let files = Files { passwords: parts.next(), acl: parts.next() };
@@ -22,4 +24,4 @@ fuzz_target!(|input: &[u8]| {
         assert_eq!(verifier.encode().parse().as_ref(), Ok(verifier));
         assert!(verifier.is_slow() || !verifier.verify(b"a password that no input has a hash of"));
     }
-});
+}

@@ -3,17 +3,19 @@
 //!
 //! Input: one byte that chooses version and sender, the first byte of the packet, then its body: the length in between
 //! is made here, so that most inputs reach the rules of the packet.
-#![no_main]
+#![cfg_attr(not(test), no_main)]
 
 use bytes::BytesMut;
-use libfuzzer_sys::fuzz_target;
 use quorate_codec::{
     Limits, Packet, ProtocolVersion, PublishProperties, Role, decode, encode, encoded_len, fit,
 };
 
 const VERSIONS: [ProtocolVersion; 3] = [ProtocolVersion::V31, ProtocolVersion::V311, ProtocolVersion::V5];
 
-fuzz_target!(|input: &[u8]| {
+#[cfg(not(test))]
+libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz(input));
+
+pub(crate) fn fuzz(input: &[u8]) {
     let [choice, first, body @ ..] = input else {
         return;
     };
@@ -48,7 +50,7 @@ fuzz_target!(|input: &[u8]| {
     if let Packet::Publish(publish) = packet {
         check_forwarded(publish.properties.map(|properties| *properties).unwrap_or_default());
     }
-});
+}
 
 /// A packet of this first byte and body.
 fn framed(first: u8, body: &[u8]) -> BytesMut {

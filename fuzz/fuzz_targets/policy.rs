@@ -1,16 +1,18 @@
 //! Any lines as rules: they print as they parse, and decide a topic as the reference matcher does, one rule at a time.
 //!
 //! Input, one per line: user name, client identifier, topic, filter, client binding, rules. All of it is also a JSON payload.
-#![no_main]
+#![cfg_attr(not(test), no_main)]
 
-use libfuzzer_sys::fuzz_target;
 use quorate_access::{
     Action, Applicant, Audience, Changes, Identity, Name, Offer, Permission, Policy, Role, Rule, TopicRule,
     WallTime,
 };
 use quorate_codec::{QoS, Text, TopicFilter, TopicName};
 
-fuzz_target!(|input: &[u8]| {
+#[cfg(not(test))]
+libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz(input));
+
+pub(crate) fn fuzz(input: &[u8]) {
     judge_as_payload(input);
     let Ok(text) = std::str::from_utf8(input) else { return };
     let lines: Vec<&str> = text.split('\n').collect();
@@ -44,7 +46,7 @@ fuzz_target!(|input: &[u8]| {
     {
         assert!(allows(Action::Subscribe));
     }
-});
+}
 
 fn matches(rule: &Rule, applicant: &Applicant<'_>, topic: &TopicName) -> bool {
     let pattern = rule.pattern.to_string();

@@ -1,15 +1,17 @@
 //! Any bytes as what sites exchange and store: reading ends, and a value that was read is written and read back unchanged.
-#![no_main]
+#![cfg_attr(not(test), no_main)]
 
 use std::fmt::Debug;
 
 use bytes::Bytes;
-use libfuzzer_sys::fuzz_target;
 use quorate_node::site::{SiteMessage, Word};
 use quorate_state::field::Field;
 use quorate_state::site::{FillPiece, SiteCommand, Step, Takeover};
 
-fuzz_target!(|input: &[u8]| {
+#[cfg(not(test))]
+libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz(input));
+
+pub(crate) fn fuzz(input: &[u8]) {
     let input = Bytes::copy_from_slice(input);
     check::<SiteMessage>(&input);
     check::<Word>(&input);
@@ -17,7 +19,7 @@ fuzz_target!(|input: &[u8]| {
     check::<FillPiece>(&input);
     check::<SiteCommand>(&input);
     check::<Takeover>(&input);
-});
+}
 
 fn check<T: Field + PartialEq + Debug>(input: &Bytes) {
     let mut rest = input.clone();

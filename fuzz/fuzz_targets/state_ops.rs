@@ -2,10 +2,9 @@
 //! what is restored from the records is the same state.
 //!
 //! Input: operations, see `command`.
-#![no_main]
+#![cfg_attr(not(test), no_main)]
 
 use bytes::BytesMut;
-use libfuzzer_sys::fuzz_target;
 use quorate_codec::{PacketId, QoS, RetainHandling, SubscriptionOptions, Text, TopicFilter, TopicName};
 use quorate_fuzz::Bytes;
 use quorate_state::command::{BackupStep, PublishTarget, SessionExpiry, ShareMember, SubscribeFilter, Will};
@@ -19,7 +18,10 @@ const CLIENTS: [&str; 4] = ["a", "b", "c", "d"];
 const TOPICS: [&str; 4] = ["t", "t/1", "t/2", "u/1"];
 const FILTERS: [&str; 6] = ["t", "t/+", "#", "u/#", "$share/g/t/#", "+/1"];
 
-fuzz_target!(|input: &[u8]| {
+#[cfg(not(test))]
+libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz(input));
+
+pub(crate) fn fuzz(input: &[u8]) {
     let mut bytes = Bytes::new(input);
     let overflow = [Overflow::DropOldest, Overflow::DropNewest, Overflow::RejectPublisher][bytes.below(3)];
     let config = PartitionConfig {
@@ -47,7 +49,7 @@ fuzz_target!(|input: &[u8]| {
         .expect("a state restores from its own records");
     restored.check();
     assert_eq!(restored.hash(), world.partition.hash());
-});
+}
 
 struct World {
     partition: Partition,

@@ -1,15 +1,18 @@
 //! Any text as a template of the publisher, and any text as its values: a fault, or a topic and a payload that the values have not shaped.
 //!
 //! Input: the template, a line feed, the value.
-#![no_main]
+#![cfg_attr(not(test), no_main)]
 
-use libfuzzer_sys::fuzz_target;
 use quorate_flow::publisher::template::{Bare, Template};
 use serde_json::{Value, json};
 
-fuzz_target!(|input: &str| {
+#[cfg(not(test))]
+libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz(input));
+
+pub(crate) fn fuzz(input: &[u8]) {
+    let Ok(input) = str::from_utf8(input) else { return };
     render(input);
-});
+}
 
 fn render(input: &str) {
     let (text, value) = input.rsplit_once('\n').unwrap_or((input, ""));

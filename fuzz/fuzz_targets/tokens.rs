@@ -2,13 +2,12 @@
 //! signature, a signed token counts only on its issuer's terms, and fetched keys can be read again once they are stored.
 //!
 //! Input: a header, a zero byte, the claims. All of it is also a token, a document and a key set.
-#![no_main]
+#![cfg_attr(not(test), no_main)]
 
 use std::sync::LazyLock;
 
 use aws_lc_rs::hmac;
 use data_encoding::BASE64URL_NOPAD;
-use libfuzzer_sys::fuzz_target;
 use quorate_access::{Algorithm, Applicant, Changes, Fingerprint, Identity, Policy, WallTime};
 use quorate_server::access::issuers::{Issuers, document, looks_like_token, public_key};
 use serde_json::{Value, json};
@@ -42,14 +41,17 @@ static POLICY: LazyLock<Policy> = LazyLock::new(|| {
     policy
 });
 
-fuzz_target!(|input: &[u8]| {
+#[cfg(not(test))]
+libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz(input));
+
+pub(crate) fn fuzz(input: &[u8]) {
     looks_like_token(input);
     assert!(ISSUERS.verify(&POLICY, input, NOW).is_err());
     let mut parts = input.splitn(2, |byte| *byte == 0);
     check_signed(parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
     check_document(input);
     check_key_set(input);
-});
+}
 
 fn sign(header: &[u8], claims: &[u8], secret: &[u8]) -> String {
     let text = format!("{}.{}", BASE64URL_NOPAD.encode(header), BASE64URL_NOPAD.encode(claims));

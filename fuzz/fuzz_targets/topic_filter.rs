@@ -1,13 +1,15 @@
 //! Any two texts as filter and topic: the checks agree with the rules said in another way, and so does matching.
 //!
 //! Input: the filter, a zero byte, the topic.
-#![no_main]
+#![cfg_attr(not(test), no_main)]
 
-use libfuzzer_sys::fuzz_target;
 use quorate_codec::limits::LEVELS_MAX;
 use quorate_codec::{Text, TopicFilter, TopicName};
 
-fuzz_target!(|input: &[u8]| {
+#[cfg(not(test))]
+libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz(input));
+
+pub(crate) fn fuzz(input: &[u8]) {
     let mut parts = input.splitn(2, |byte| *byte == 0);
     let (Some(Ok(filter)), Some(Ok(topic))) =
         (parts.next().map(std::str::from_utf8), parts.next().map(std::str::from_utf8))
@@ -37,7 +39,7 @@ fuzz_target!(|input: &[u8]| {
     let dollar = topic.starts_with('$') && inner.as_str().starts_with(['+', '#']);
     let (filters, levels): (Vec<&str>, Vec<&str>) = (inner.levels().collect(), name.levels().collect());
     assert_eq!(parsed.matches(&name), !dollar && matches(&filters, &levels));
-});
+}
 
 /// The rules of filters, level by level.
 fn is_filter(text: &str) -> bool {

@@ -1,18 +1,20 @@
 //! Filters in and out of the trie in any order: what matches a topic is what matches it filter by filter.
 //!
 //! Input: operations, see the loop. Filters and topics are made of few levels, so that they meet.
-#![no_main]
+#![cfg_attr(not(test), no_main)]
 
 use std::collections::BTreeMap;
 
-use libfuzzer_sys::fuzz_target;
 use quorate_codec::{Text, TopicFilter, TopicName};
 use quorate_fuzz::Bytes;
 use quorate_state::TopicTrie;
 
 const LEVELS: [&str; 8] = ["", "a", "b", "ab", "$x", "+", "+", "#"];
 
-fuzz_target!(|input: &[u8]| {
+#[cfg(not(test))]
+libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz(input));
+
+pub(crate) fn fuzz(input: &[u8]) {
     let mut bytes = Bytes::new(input);
     let mut trie: TopicTrie<u32> = TopicTrie::new();
     let mut model: BTreeMap<String, u32> = BTreeMap::new();
@@ -47,7 +49,7 @@ fuzz_target!(|input: &[u8]| {
         }
         assert_eq!(trie.len(), model.len());
     }
-});
+}
 
 fn levels(bytes: &mut Bytes<'_>, kinds: usize) -> String {
     let count = 1 + bytes.below(5);

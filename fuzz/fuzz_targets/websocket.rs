@@ -2,7 +2,7 @@
 //! was not sent, and the stream ends.
 //!
 //! Input: one byte (odd: a good request goes before), then what the client sends before it closes its side.
-#![no_main]
+#![cfg_attr(not(test), no_main)]
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -11,7 +11,6 @@ use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
 
 use bytes::BytesMut;
-use libfuzzer_sys::fuzz_target;
 use quorate_server::net::socket::{Carrier, Metered, Socket};
 use quorate_server::net::websocket::WebSocket;
 use tokio::runtime::{Builder, Runtime};
@@ -27,10 +26,13 @@ thread_local! {
         RefCell::new(Builder::new_current_thread().enable_all().build().expect("a runtime"));
 }
 
-fuzz_target!(|input: &[u8]| {
+#[cfg(not(test))]
+libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz(input));
+
+pub(crate) fn fuzz(input: &[u8]) {
     let Some((choice, sent)) = input.split_first() else { return };
     RUNTIME.with_borrow(|runtime| runtime.block_on(serve(choice & 1 == 1, sent)));
-});
+}
 
 async fn serve(upgraded: bool, sent: &[u8]) {
     let (mut client, server) = UnixStream::pair().expect("a pair of sockets");

@@ -32,7 +32,7 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<()> {
     let folder = root.join("target").join("fuzz");
     build(root, &folder)?;
     for target in &options.targets {
-        let binary = folder.join(TRIPLE).join("release").join(target);
+        let binary = folder.join(TRIPLE).join("fuzz").join(target);
         let found = folder.join("corpus").join(target);
         let committed = root.join("fuzz").join("corpus").join(target);
         for folder in [&found, &committed] {
@@ -94,7 +94,7 @@ fn all_targets(root: &Path) -> Result<Vec<String>> {
 
 fn build(root: &Path, folder: &Path) -> Result<()> {
     let status = Command::new("cargo")
-        .args(["build", "--locked", "--release", "--target", TRIPLE])
+        .args(["build", "--locked", "--profile", "fuzz", "--features", "libfuzzer", "--target", TRIPLE])
         .current_dir(root.join("fuzz"))
         .env("CARGO_TARGET_DIR", folder)
         .env("RUSTFLAGS", COVERAGE)

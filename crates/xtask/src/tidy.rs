@@ -29,7 +29,6 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
-use serde_json::Value;
 
 use self::finding::Finding;
 use crate::cargo::cargo_metadata;
@@ -70,7 +69,6 @@ pub fn check(root: &Path) -> Result<Vec<Finding>> {
     findings.extend(hints::check(&markdown, &sources, &shipped));
     findings.extend(prose::check(&markdown));
     findings.extend(check_lints(root)?);
-    findings.extend(check_fuzz_lock(root)?);
     findings.extend(check_image_tags(root)?);
     findings.extend(telemetry::check(&telemetry_files(root, markdown)?));
     findings.sort_by(|a, b| (&a.path, a.line, a.rule).cmp(&(&b.path, b.line, b.rule)));
@@ -102,65 +100,6 @@ fn missing_lints(path: &str, manifest: &str) -> Option<Finding> {
     let found = lines.windows(2).any(|pair| matches!(pair, ["[lints]", "workspace = true"]));
     let message = "add [lints] workspace = true: it forbids unsafe code and unwrap".to_string();
     (!found).then(|| Finding { path: path.to_string(), line: 0, rule: "lints", message })
-}
-
-/// The fuzz targets are a workspace of their own: a new version of ours must be in their lock file too, or they do not
-/// build with `--locked`.
-fn check_fuzz_lock(root: &Path) -> Result<Vec<Finding>> {
-    let path = "fuzz/Cargo.lock";
-    let fuzz = fs::read_to_string(root.join(path)).with_context(|| format!("read {path}"))?;
-    Ok(stale_lock(&cargo_metadata(root)?, &fuzz))
-}
-
-/// `metadata` is what cargo says of the workspace.
-fn stale_lock(metadata: &Value, fuzz: &str) -> Vec<Finding> {
-    let message =
-        "run `cargo update --offline --workspace` in fuzz/: this crate is another one now".to_owned();
-    let finding = |line| Finding {
-        path: "fuzz/Cargo.lock".to_owned(),
-        line,
-        rule: "fuzz-lock",
-        message: message.clone(),
-    };
-    let packages = || metadata["packages"].as_array().into_iter().flatten();
-    let is_stale = |locked: &LockedPackage<'_>| {
-        packages().filter(|package| package["name"] == locked.name).any(|package| {
-            // What only tests need, or only some feature, is not in the other lock file.
-            let always = package["dependencies"].as_array().into_iter().flatten();
-            let mut always = always.filter(|need| need["kind"].is_null() && need["optional"] == false);
-            package["version"] != locked.version
-                || always.any(|need| !locked.needs.iter().any(|known| need["name"] == *known))
-        })
-    };
-    own_packages(fuzz).iter().filter(|locked| is_stale(locked)).map(|locked| finding(locked.line)).collect()
-}
-
-/// A crate of this project in a lock file.
-struct LockedPackage<'a> {
-    line: usize,
-    name: &'a str,
-    version: &'a str,
-    /// Names of what it depends on; versions of the same crate may differ between two lock files.
-    needs: Vec<&'a str>,
-}
-
-fn own_packages(lock: &str) -> Vec<LockedPackage<'_>> {
-    let lines: Vec<(usize, &str)> = (1..).zip(lock.lines()).collect();
-    let packages = lines.split(|(_, line)| *line == "[[package]]");
-    let own = packages.filter_map(|package| {
-        let value = |field: &str| {
-            package.iter().find_map(|(number, line)| {
-                let value = line.strip_prefix(field)?.strip_prefix(" = \"")?.strip_suffix('"')?;
-                Some((*number, value))
-            })
-        };
-        let (line, name) = value("name").filter(|(_, name)| name.starts_with("quorate-"))?;
-        let (_, version) = value("version")?;
-        let needs = package.iter().filter_map(|(_, line)| line.strip_prefix(" \""));
-        let needs = needs.filter_map(|need| need.split([' ', '"']).next()).collect();
-        Some(LockedPackage { line, name, version, needs })
-    });
-    own.collect()
 }
 
 /// Files that name the version of the program, in the tag of its image or as the chart's.

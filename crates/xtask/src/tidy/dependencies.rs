@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::finding::Finding;
 
 /// Each package of the workspace with the packages of the workspace it may use, in any kind of dependency.
-const EDGES_ALLOWED: [(&str, &[&str]); 17] = [
+const EDGES_ALLOWED: [(&str, &[&str]); 18] = [
     ("quorate-codec", &[]),
     ("quorate-connection", &["quorate-codec"]),
     ("quorate-state", &["quorate-codec"]),
@@ -51,6 +51,18 @@ const EDGES_ALLOWED: [(&str, &[&str]); 17] = [
     ("quorate-sim", &["quorate-codec", "quorate-state", "quorate-access", "quorate-node", "quorate-storage"]),
     ("quorate-tests", &["quorate-codec", "quorate-api"]),
     ("quorate-faults", &["quorate-api", "quorate-tests"]),
+    (
+        "quorate-fuzz",
+        &[
+            "quorate-access",
+            "quorate-codec",
+            "quorate-connection",
+            "quorate-flow",
+            "quorate-node",
+            "quorate-server",
+            "quorate-state",
+        ],
+    ),
     ("quorate-xtask", &[]),
 ];
 
@@ -114,8 +126,12 @@ pub fn check(metadata: &Value) -> Result<Vec<Finding>> {
 }
 
 fn finding(package: &str, message: String) -> Finding {
-    let folder = if package == "quorate" { "cli" } else { package.trim_start_matches("quorate-") };
-    Finding { path: format!("crates/{folder}/Cargo.toml"), line: 0, rule: "dependency", message }
+    let path = match package.trim_start_matches("quorate-") {
+        "quorate" => "crates/cli/Cargo.toml".to_owned(),
+        "fuzz" => "fuzz/Cargo.toml".to_owned(),
+        folder => format!("crates/{folder}/Cargo.toml"),
+    };
+    Finding { path, line: 0, rule: "dependency", message }
 }
 
 fn allowed_edges(package: &str) -> Option<&'static [&'static str]> {

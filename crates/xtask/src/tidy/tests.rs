@@ -5,9 +5,7 @@ use std::path::Path;
 use serde_json::json;
 
 use super::source::Source;
-use super::{
-    TextFile, dependencies, documents, missing_lints, source, source_rules, stale_lock, stale_tags, telemetry,
-};
+use super::{TextFile, dependencies, documents, missing_lints, source, source_rules, stale_tags, telemetry};
 
 /// Rules that flag `text` as the content of `path`, in order of the findings.
 fn flagged(path: &str, text: &str) -> Vec<&'static str> {
@@ -283,21 +281,6 @@ fn alerts_are_described_tested_and_read_metrics_that_exist() {
     assert_eq!(check(rules, page, "", ""), ["A has no test in deploy/prometheus/quorate.rules.test.yml"]);
     assert_eq!(check(rules, "## A\n## B\n", tests, ""), ["no alert is called B"]);
     assert_eq!(check(rules, page, tests, "quorate_y > 1"), ["quorate_y is no metric of docs/metrics.md"]);
-}
-
-#[test]
-fn fuzz_lock_of_another_version_is_flagged() {
-    let metadata = json!({"packages": [{"name": "quorate-node", "version": "0.2.0", "dependencies": [
-        {"name": "bytes", "kind": null, "optional": false},
-        {"name": "proptest", "kind": "dev", "optional": false},
-        {"name": "extra", "kind": null, "optional": true},
-    ]}]});
-    let lines = |lock: &str| stale_lock(&metadata, lock).iter().map(|found| found.line).collect::<Vec<_>>();
-    let lock =
-        "[[package]]\nname = \"quorate-node\"\nversion = \"0.2.0\"\ndependencies = [\n \"bytes 1.2.0\",\n]\n";
-    assert_eq!(lines(lock), [0; 0]);
-    assert_eq!(lines(&lock.replace("version = \"0.2.0\"", "version = \"0.1.0\"")), [2]);
-    assert_eq!(lines(&lock.replace("bytes", "nothing")), [2], "what it needs counts as well");
 }
 
 #[test]
