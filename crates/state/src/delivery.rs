@@ -12,7 +12,7 @@ use crate::config::{Overflow, PartitionConfig};
 use crate::effect::{Deliver, DropReason, Effect};
 use crate::expiry::Expires;
 use crate::flow::FlowKind;
-use crate::ids::{Owner, Timestamp};
+use crate::ids::{LogIndex, Owner, Timestamp};
 use crate::inflight::{Inflight, InflightMessage, Wrap};
 use crate::joined_shares::{Origin, ShareNews};
 use crate::limits::{
@@ -408,23 +408,58 @@ impl Delivery<'_> {
     /// Drops what is queued beyond the limits, oldest first and whatever `overflow` says: an operator has lowered them.
     pub(crate) fn shrink(&mut self, session: &mut Session, marks: &mut DirtySessions) {
         let PartitionConfig { queue_messages_max, queue_bytes_max, .. } = *self.config;
-        let reason = |session: &Session| {
-            let too_many = session.queue.len() > queue_messages_max;
-            let too_large = session.queue.bytes() > queue_bytes_max;
-            too_many.then_some(DropReason::QueueMessages).or(too_large.then_some(DropReason::QueueBytes))
+        // The first limit that is exceeded, and by how much.
+        let excess = |session: &Session| {
+            let messages =
+                (DropReason::QueueMessages, session.queue.len().saturating_sub(queue_messages_max));
+            let bytes = (DropReason::QueueBytes, session.queue.bytes().saturating_sub(queue_bytes_max));
+            [messages, bytes].into_iter().find(|(_, excess)| *excess > 0)
         };
-        if reason(session).is_some() {
+        if excess(session).is_some() {
             // Their groups have room of their own for them.
             self.give_back_unsent(session, |_| true);
         }
-        while let Some(reason) = reason(session) {
-            if self.drop_expired_front(session, marks) {
+        while let Some((reason, excess)) = excess(session) {
+            if self.drop_expired_front(session, marks) || self.drop_run(session, marks, reason, excess) {
                 continue;
             }
             let Some(oldest) = self.pop(session, marks) else { return };
             self.release(session, oldest);
             self.lose(session, marks, reason);
         }
+    }
+
+    /// Drops `excess` messages or bytes from the front, as `reason` says, but stops at a shared or expired message. Returns whether it
+    /// dropped any. One entry may drop millions, and counting each of them alone takes a busy node longer than its lease.
+    fn drop_run(
+        &mut self,
+        session: &mut Session,
+        marks: &mut DirtySessions,
+        reason: DropReason,
+        mut excess: u64,
+    ) -> bool {
+        let (mut entry, mut references) = (LogIndex(0), 0);
+        let (count, bytes) = session.queue.remove_while(|queued| {
+            if excess == 0 || queued.is_shared() || queued.expires.is_past(self.now) {
+                return false;
+            }
+            let weight = if reason == DropReason::QueueBytes { queued.message.bytes } else { 1 };
+            excess = excess.saturating_sub(weight.into());
+            session.identifiers.release(queued.identifiers);
+            if queued.message.index != entry {
+                self.live.release_many(entry, references);
+                (entry, references) = (queued.message.index, 0);
+            }
+            references += 1;
+            true
+        });
+        self.live.release_many(entry, references);
+        self.totals.queued_messages -= count;
+        self.totals.queued_bytes -= bytes;
+        dropped(self.effects, reason, count);
+        session.drops.add(reason, count);
+        marks.mark(session, dirty::QUEUE | dirty::DELIVERY | dirty::DROPS);
+        count > 0
     }
 
     fn drop_expired_front(&mut self, session: &mut Session, marks: &mut DirtySessions) -> bool {

@@ -41,9 +41,17 @@ impl Live {
 
     /// One reference less.
     pub(crate) fn release(&mut self, index: LogIndex) {
+        self.release_many(index, 1);
+    }
+
+    /// `count` references less.
+    pub(crate) fn release_many(&mut self, index: LogIndex, count: u64) {
+        if count == 0 {
+            return;
+        }
         let (number, place) = split(index);
         let chunk = self.chunks.get_mut(&number).expect("a reference was counted when it was made");
-        if chunk.release(place) {
+        if chunk.release(place, count) {
             self.chunks.remove(&number);
         }
     }
@@ -105,14 +113,14 @@ impl Chunk {
         *self = Self::Dense(counts, list.len());
     }
 
-    /// One reference less; whether the chunk is empty now.
-    fn release(&mut self, place: u16) -> bool {
+    /// Returns whether the chunk is empty now.
+    fn release(&mut self, place: u16, count: u64) -> bool {
         match self {
             Self::Sparse(list) => {
                 let at =
                     list.binary_search_by_key(&place, |entry| entry.0).expect("the reference was counted");
                 let entry = list.get_mut(at).expect("found at this place");
-                entry.1 -= 1;
+                entry.1 = entry.1.checked_sub(count).expect("the reference was counted");
                 if entry.1 == 0 {
                     list.remove(at);
                 }
@@ -120,7 +128,7 @@ impl Chunk {
             }
             Self::Dense(counts, used) => {
                 let entry = counts.get_mut(usize::from(place)).expect("a chunk has a count for every entry");
-                *entry = entry.checked_sub(1).expect("the reference was counted");
+                *entry = entry.checked_sub(count).expect("the reference was counted");
                 *used -= usize::from(*entry == 0);
                 if *used <= LIVE_SPARSE_MAX / 2 {
                     let kept = (0_u16..).zip(counts.iter()).filter(|entry| *entry.1 > 0);

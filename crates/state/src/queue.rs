@@ -219,15 +219,31 @@ impl Queue {
 
     pub(crate) fn pop(&mut self) -> Option<Queued> {
         let queued = self.messages.pop()?;
-        self.head += 1;
-        self.bytes -= u64::from(queued.message.bytes);
+        self.advance(1, queued.message.bytes.into());
+        Some(queued)
+    }
+
+    /// Removes messages from the front until `goes` says no. Returns their number and bytes.
+    pub(crate) fn remove_while(&mut self, mut goes: impl FnMut(&Queued) -> bool) -> (u64, u64) {
+        let (mut count, mut bytes) = (0, 0);
+        self.iter().take_while(|queued| goes(queued)).for_each(|queued| {
+            count += 1;
+            bytes += u64::from(queued.message.bytes);
+        });
+        self.messages.remove_front(count);
+        self.advance(count as u64, bytes);
+        (count as u64, bytes)
+    }
+
+    fn advance(&mut self, count: u64, bytes: u64) {
+        self.head += count;
+        self.bytes -= bytes;
         if self.head == self.tail {
             self.messages = Chunks::EMPTY;
             // The next message begins a new block.
             self.tail = self.tail.next_multiple_of(QUEUE_BLOCK_MESSAGES);
             self.head = self.tail;
         }
-        Some(queued)
     }
 
     /// All blocks, as records: block number and content.
@@ -357,6 +373,25 @@ mod tests {
             }
             assert_eq!(queue.len(), expected.len() as u64);
             assert_eq!(queue.bytes(), 10 * queue.len());
+        }
+    }
+
+    #[test]
+    fn removing_many_leaves_what_as_many_pops_leave() {
+        for (pushed, popped) in [(5, 2), (62, 0), (62, 1), (100, 40)] {
+            let mut whole = Queue::default();
+            (0..pushed).for_each(|number| whole.push(message(number)));
+            (0..popped).for_each(|_| _ = whole.pop());
+            let mut expected = whole.clone();
+            for count in 0..=whole.len() {
+                let mut queue = whole.clone();
+                assert_eq!(
+                    queue.remove_while(|queued| queued.message.index.0 < popped + count),
+                    (count, 10 * count)
+                );
+                assert!(queue == expected && queue.is_whole(), "{pushed} {popped} {count}");
+                assert_eq!(queue.pop(), expected.pop());
+            }
         }
     }
 

@@ -56,6 +56,17 @@ impl Chunks {
         queued
     }
 
+    /// Removes so many from the front.
+    pub(super) fn remove_front(&mut self, count: usize) {
+        let end = self.taken + count;
+        let chunks = self.full.len().min(end / CHUNK);
+        self.full.drain(..chunks);
+        self.taken = end - chunks * CHUNK;
+        if self.full.is_empty() {
+            self.rest.drain(..std::mem::take(&mut self.taken));
+        }
+    }
+
     /// A part, counted from the front. It shares the full chunks, so less than one chunk is copied.
     pub(super) fn slice(&self, range: Range<usize>) -> Self {
         let (start, end) = (self.taken + range.start, self.taken + range.end);

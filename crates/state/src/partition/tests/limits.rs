@@ -1,7 +1,7 @@
 //! Limits that an operator changes: what is there already follows them.
 
 use super::*;
-use crate::command::Command;
+use crate::command::{Command, Message, SubscribeFilter};
 use crate::config::SessionLimits;
 use crate::effect::DropReason;
 
@@ -49,6 +49,34 @@ fn queues_beyond_a_lower_limit_lose_their_oldest_messages() {
             "the others' bodies may go"
         );
     }
+}
+
+#[test]
+fn long_queue_is_cut_by_both_limits_and_each_drop_has_its_reason() {
+    let mut group = new();
+    let held = group.connect("c", 1);
+    group.subscribe(held, &[SubscribeFilter { identifier: Some(7), ..wanted("t") }]);
+    group.disconnect(held);
+    let commands = Vec::from_iter((100..400).map(|number| {
+        let message = Message { expiry_s: (number == 170).then_some(1), ..message("t", &number.to_string()) };
+        Command::Publish { message, store_retained: false, fan_out: true }
+    }));
+    commands.chunks(3).for_each(|entry| _ = group.run(entry));
+    let last_entry = group.machine.applied();
+    let bytes_each = group.machine.counts().queued_bytes / 300;
+    group.wait_s(5);
+    let effects =
+        set(&mut group, |limits| (limits.queue_messages_max, limits.queue_bytes_max) = (100, 2 * bytes_each));
+    let expected = [
+        (DropReason::QueueMessages, 70),
+        (DropReason::MessageExpired, 1),
+        (DropReason::QueueMessages, 129),
+        (DropReason::QueueBytes, 98),
+    ];
+    assert_eq!(drops(&effects), expected);
+    group.machine.check();
+    assert_eq!(group.machine.live_from(LogIndex(0)), Some(last_entry));
+    assert_eq!(group.payloads(&group.clone().one(connect("c", 2))), ["398", "399"]);
 }
 
 #[test]
