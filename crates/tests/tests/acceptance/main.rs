@@ -33,6 +33,7 @@ mod scale;
 mod shares;
 mod sites;
 mod slow;
+mod slow_upload;
 mod soak;
 mod storm;
 mod takeover;
