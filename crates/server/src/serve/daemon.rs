@@ -54,11 +54,8 @@ use crate::status::opentelemetry::Telemetry;
 use crate::status::opentelemetry::exporter::Exporter;
 use crate::status::opentelemetry::otlp::Span;
 use crate::watch::context::WatchContext;
-use crate::watch::data_dir::{self, FolderWatch};
 use crate::watch::health::Health;
-use crate::watch::{
-    admission, disk_space, flows, key_sets, sampler, split_cluster, sys_topics, token_secrets,
-};
+use crate::watch::{admission, flows, key_sets, sampler, split_cluster, sys_topics, token_secrets};
 use crate::worker::drain::{Departure, DepartureCause};
 
 /// Where the settings of a node come from.
@@ -143,10 +140,10 @@ impl Daemon {
         let (reader, rate) = (storage.log.reader(), config.storage.scrub_bytes_per_second);
         let mut watches =
             vec![runtime.spawn(scrub(reader, rate, wiring.inbox.clone(), wiring.metrics.clone()))];
-        let threads = Threads::start(config, &booted, &wiring, node, storage, runtime)?;
+        let watched = Arc::new(wiring.watch(&sockets.clients));
+        let threads = Threads::start(config, &booted, &wiring, watched.clone(), node, storage, runtime)?;
 
         let (reloader, file_watches) = start_reloader(config, &source, &booted, &wiring, runtime);
-        let watched = Arc::new(wiring.watch(&sockets.clients));
         let state = wiring.admin(config, &booted, &watched, parts, source.log.clone(), reloader.clone());
         if !config.cluster.definitions.is_empty() {
             wiring.access.set_awaits_files(true);
@@ -377,16 +374,12 @@ fn start_watches(
     log: Arc<LogLevel>,
     runtime: &Handle,
 ) -> Vec<Task<()>> {
-    let Booted { folder, founding, reserve, .. } = booted;
-    let path = config.node.data_dir.clone();
-    let folder_watch = FolderWatch { path, lock: folder.lock.clone() };
+    let founding = &booted.founding;
     let cluster = (founding.settings().cluster().to_owned(), founding.cluster_id());
     vec![
         runtime.spawn(sys_topics::run(context.clone(), config.sys.interval)),
         runtime.spawn(inquiry::run(context.inquiry.clone())),
         runtime.spawn(sampler::run(context.clone(), log)),
-        runtime.spawn(disk_space::watch(context.clone(), folder.disk.clone(), reserve.clone())),
-        runtime.spawn(data_dir::run(folder_watch)),
         runtime.spawn(token_secrets::watch(context.clone())),
         runtime.spawn(flows::watch(context.clone())),
         runtime.spawn(key_sets::watch(context.clone())),

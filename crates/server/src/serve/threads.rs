@@ -1,9 +1,9 @@
-//! The threads of a node: worker, log writer, checkpoint writer, compaction and memory watch.
+//! The threads of a node: worker, log writer, checkpoint writer, compaction, and the watches of memory and disk.
 //!
 //! Invariants: the worker ends before the checkpoint writer, and that before the log writer, so that each can finish its work.
 
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 
 use quorate_config::Config;
@@ -15,11 +15,14 @@ use crate::disk::checkpoint_writer::{CheckpointJob, CheckpointWriter};
 use crate::disk::compaction::{Compaction, SiteKeep};
 use crate::disk::log_writer::{LogJob, LogWriter};
 use crate::disk::snapshots::{SnapshotSender, SnapshotSource, Staged, send_places};
-use crate::limits::{CHECKPOINT_JOBS_MAX, LOG_BATCHES_MAX, SITE_KEEP_FREE_BYTES};
+use crate::limits::{CHECKPOINT_JOBS_MAX, LOG_BATCHES_MAX, LOOK_EVERY, SITE_KEEP_FREE_BYTES};
+use crate::process::clock::until_beat;
 use crate::serve::boot::Booted;
 use crate::serve::error::StartError;
 use crate::serve::wiring::Wiring;
-use crate::watch::memory;
+use crate::watch::context::WatchContext;
+use crate::watch::data_dir::FolderWatch;
+use crate::watch::{disk_space, memory};
 use crate::worker::event_loop::Worker;
 use crate::worker::waiter::Waiter;
 
@@ -30,6 +33,7 @@ pub struct Threads {
     checkpoint_writer: (SyncSender<CheckpointJob>, JoinHandle<()>),
     compaction: (SyncSender<()>, JoinHandle<()>),
     memory: (SyncSender<()>, JoinHandle<()>),
+    disk_watch: (SyncSender<()>, JoinHandle<()>),
 }
 
 /// The recovered storage that the threads take over.
@@ -46,6 +50,7 @@ impl Threads {
         config: &Config,
         booted: &Booted,
         wiring: &Wiring,
+        watched: Arc<WatchContext>,
         node: Node,
         storage: Storage,
         runtime: &Handle,
@@ -80,9 +85,10 @@ impl Threads {
         let memory = spawn_with_queue("memory", 1, move |stop| {
             memory::watch(&resources.memory, &metrics, clock, stop)
         })?;
+        let disk_watch = spawn_with_queue("disk-watch", 1, disk_watch(config, booted, watched))?;
         let worker = Worker::new(node, wiring.worker(), log.0.clone(), checkpoint_writer.0.clone());
         let worker = spawn("worker", move || worker.run(waiter))?;
-        Ok(Threads { worker, log, checkpoint_writer, compaction, memory })
+        Ok(Threads { worker, log, checkpoint_writer, compaction, memory, disk_watch })
     }
 
     /// Waits for the worker, which must have been told to stop, then stops the other threads.
@@ -97,6 +103,26 @@ impl Threads {
         join("log", self.log.1);
         join("compaction", self.compaction.1);
         join("memory", self.memory.1);
+        // Last, because the writers may need it to release the reserve.
+        drop(self.disk_watch.0);
+        join("disk-watch", self.disk_watch.1);
+    }
+}
+
+/// Both checks can block. As tasks, each would wake two or three threads of an idle node.
+fn disk_watch(
+    config: &Config,
+    booted: &Booted,
+    watched: Arc<WatchContext>,
+) -> impl FnOnce(&Receiver<()>) + use<> {
+    let folder = FolderWatch { path: config.node.data_dir.clone(), lock: booted.folder.lock.clone() };
+    let (disk, reserve) = (booted.folder.disk.clone(), booted.reserve.clone());
+    move |stop| loop {
+        folder.look();
+        disk_space::look(&watched, disk.as_ref(), &reserve);
+        if stop.recv_timeout(until_beat(LOOK_EVERY)) != Err(RecvTimeoutError::Timeout) {
+            return;
+        }
     }
 }
 

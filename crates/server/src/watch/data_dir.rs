@@ -2,7 +2,7 @@
 //!
 //! A removed folder lives on in the files that the process has open, and takes writes and syncs as if nothing had happened. All of it is lost
 //! with the process, and a removed folder on a second node would take the majority with it. So the node must not count what it writes there.
-//! Owns: looking every second. Does not: get anything back. With an empty folder the next start joins anew, as after a lost disk.
+//! Owns: the check. Does not: get anything back. With an empty folder the next start joins anew, as after a lost disk.
 //! Invariants: a folder that cannot be looked at is taken to be there; what is wrong with a disk shows when it is written.
 //! See: docs/operations/failure-behaviour.md.
 
@@ -12,12 +12,9 @@ use std::sync::Arc;
 use quorate_storage::identity::DirectoryLock;
 
 use crate::disk::data_dir::{BODIES, CHECKPOINTS, LOG};
-use crate::limits::LOOK_EVERY;
-use crate::process::clock::until_beat;
 use crate::process::exit::{ExitCode, WAS_REMOVED, stop_now};
 
 /// The data folder of a running node.
-#[derive(Clone)]
 pub struct FolderWatch {
     /// Where it is.
     pub path: PathBuf,
@@ -35,15 +32,11 @@ impl FolderWatch {
         let lost = [LOG, BODIES, CHECKPOINTS].into_iter().find(is_gone)?;
         Some(format!("the folder {lost} in the data folder"))
     }
-}
 
-/// Looks every second, until the task is dropped.
-pub async fn run(watch: FolderWatch) {
-    loop {
-        tokio::time::sleep(until_beat(LOOK_EVERY)).await;
-        let look = watch.clone();
-        if let Ok(Some(loss)) = tokio::task::spawn_blocking(move || look.loss()).await {
-            let path = watch.path.display();
+    /// Ends the process if something is missing. Blocks while the disk does not answer.
+    pub fn look(&self) {
+        if let Some(loss) = self.loss() {
+            let path = self.path.display();
             let reason = format!(
                 "{loss} {path} {WAS_REMOVED}, so further writes would be lost. If it \
                  was moved, move it back before the next start. If it is gone, start the node with an empty \

@@ -1,45 +1,32 @@
 //! Polls free disk space and the limit of open files.
 //!
-//! Owns: the task, which stops the intake of messages on a nearly full disk and releases or renews the reserve.
+//! Owns: stopping the intake of messages on a nearly full disk, and releasing or renewing the reserve.
 //! Does not: hold the thresholds (`status::headroom`) or make writes wait (`disk::disk_full`).
-
-use std::sync::Arc;
 
 use quorate_node::Event;
 use quorate_node::client::Intake;
 use quorate_storage::Disk;
 
 use crate::disk::disk_full::DiskReserve;
-use crate::limits::{DISK_KEPT_BYTES, LOOK_EVERY};
-use crate::process::clock::until_beat;
+use crate::limits::DISK_KEPT_BYTES;
 use crate::status::events::NodeEvent;
 use crate::status::metrics::process::open_files_max;
 use crate::watch::context::WatchContext;
 
-/// Looks every second, until the task is dropped. A disk that does not even say how much is free holds up one thread and this
-/// task, nothing else.
-pub async fn watch(context: Arc<WatchContext>, disk: Arc<dyn Disk>, reserve: Arc<DiskReserve>) {
-    loop {
-        let (disk, reserve) = (disk.clone(), reserve.clone());
-        let enough_bytes = context.resources.headroom.enough_bytes();
-        let look = move || {
-            let usage = disk.usage().ok();
-            match usage {
-                Some(usage) if usage.available_bytes < DISK_KEPT_BYTES => _ = reserve.give_back(),
-                Some(usage) => reserve.renew(usage.available_bytes, enough_bytes),
-                None => (),
-            }
-            (usage, open_files_max())
-        };
-        if let Ok((usage, files_max)) = tokio::task::spawn_blocking(look).await {
-            let before = context.resources.headroom.intake();
-            let free_bytes = usage.map_or(u64::MAX, |usage| usage.available_bytes);
-            context.resources.headroom.note_disk(free_bytes);
-            context.resources.headroom.note_files(files_max);
-            tell(&context, before, free_bytes);
-        }
-        tokio::time::sleep(until_beat(LOOK_EVERY)).await;
+/// Looks once. Blocks while the disk does not answer.
+pub fn look(context: &WatchContext, disk: &dyn Disk, reserve: &DiskReserve) {
+    let headroom = &context.resources.headroom;
+    let usage = disk.usage().ok();
+    match usage {
+        Some(usage) if usage.available_bytes < DISK_KEPT_BYTES => _ = reserve.give_back(),
+        Some(usage) => reserve.renew(usage.available_bytes, headroom.enough_bytes()),
+        None => (),
     }
+    let before = headroom.intake();
+    let free_bytes = usage.map_or(u64::MAX, |usage| usage.available_bytes);
+    headroom.note_disk(free_bytes);
+    headroom.note_files(open_files_max());
+    tell(context, before, free_bytes);
 }
 
 /// Tells operators whether messages are taken in, when that has changed.
