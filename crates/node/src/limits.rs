@@ -16,6 +16,9 @@ pub const DELIVERY_READS_PER_PASS_MAX: usize = 32;
 /// Time between heartbeats, and between renewals of the lease.
 pub const BEAT: Duration = Duration::from_millis(100);
 
+/// The same for a node at rest that has no connections, and so none to lose with its lease.
+pub const VACANT_BEAT: Duration = Duration::from_millis(200);
+
 /// A node that has only beaten for so long is at rest: it wakes once for each beat, and not for each tick.
 pub const REST_AFTER: Duration = Duration::from_secs(1);
 
@@ -129,6 +132,10 @@ pub const ROUTE_LINGER: Duration = Duration::from_secs(5);
 
 /// Such routes of a node, about 5 MiB besides the routes themselves. Further ones end with their connections.
 pub const ROUTES_LINGERING_MAX: usize = 100_000;
+
+/// A node's routes of QoS 0 for filters that differ only in identifiers; further filters share a summary. Exact routes spare the node
+/// messages for others, and announcing this many takes each worker only some tens of milliseconds.
+pub const FAMILY_ROUTES_MAX: usize = 4096;
 
 /// How many routes of closed connections end in one tick: a few milliseconds for each node's worker.
 pub const ROUTES_ENDED_PER_TICK_MAX: usize = 1024;
@@ -393,6 +400,8 @@ pub const ARBITER_CLAIMS_MAX: usize = 64;
 
 const _: () = assert!(LEASE.as_millis() < LEASE_WAIT.as_millis());
 const _: () = assert!(BEAT.as_millis() * 4 < LEASE.as_millis());
+const _: () = assert!(VACANT_BEAT.as_millis() <= TICK.as_millis() * QUIET_HEARTBEAT_TICKS as u128);
+const _: () = assert!((VACANT_BEAT.as_millis() + REST_SLACK.as_millis()) * 3 < LEASE.as_millis());
 const _: () = assert!(LEASE_ASK_AGAIN.as_millis() * LEASE_REQUESTS_MAX as u128 > LEASE.as_millis());
 const _: () = assert!(QUIET_HEARTBEAT_TICKS * 4 <= ELECTION_TICKS);
 const _: () = assert!(TICK.as_millis() * QUIET_HEARTBEAT_TICKS as u128 == BEAT.as_millis() * 2);

@@ -35,6 +35,7 @@ mod replicas;
 mod retained;
 mod retained_bounds;
 mod retained_flush;
+mod route_families;
 mod route_sweep;
 mod shares;
 mod site;
@@ -111,6 +112,8 @@ pub struct NodeConfig {
     pub memory: MemoryShares,
     /// [`limits::COPIES_PER_STEP_MAX`]; tests take less, to reach it with few sessions.
     pub copies_per_step_max: u64,
+    /// [`limits::FAMILY_ROUTES_MAX`], or less for the same reason.
+    pub family_routes_max: usize,
     /// Set if the cluster is to be one of two sites.
     pub site: Option<SiteConfig>,
 }
@@ -467,7 +470,7 @@ impl Node {
 
     fn tick(&mut self, now: Duration) {
         self.ticks += 1;
-        let heartbeat = self.beat.tick(now);
+        let heartbeat = self.beat.tick(self.beat_period(), now);
         let misses_leader = |group: &Group| !group.is_leading() && group.misses_heartbeat();
         let heirs_are_due = self.rests_until().is_none() && self.ticks.is_multiple_of(limits::ELECTION_TICKS);
         if heirs_are_due || self.groups.values().any(misses_leader) {

@@ -229,6 +229,15 @@ pub fn copies_per_step_max(seed: u64) -> u64 {
     }
 }
 
+/// A node's exact routes in one family of filters. In two of three starts, the first or second filter gets a summary.
+pub fn family_routes_max(seed: u64) -> usize {
+    match seed % 3 {
+        0 => 0,
+        1 => 1,
+        _ => quorate_node::limits::FAMILY_ROUTES_MAX,
+    }
+}
+
 /// A node's send windows. In two of five starts they are so small that a few messages close them.
 pub fn send_window_bytes(seed: u64) -> usize {
     match seed % 5 {

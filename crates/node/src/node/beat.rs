@@ -2,7 +2,7 @@
 //!
 //! Owns: the beat; whether the node is at rest. Does not: sleep, or count ticks; the shell does.
 //! Invariants: rest ends long before an election or the end of a lease is due, so neither is late.
-//! Limits: `REST_AFTER`, `REST_REVIEW_EVERY`, `REST_SLACK`. See: docs/decisions/0077-idle-nodes-wake-together.md.
+//! Limits: `REST_AFTER`, `REST_REVIEW_EVERY`, `REST_SLACK`, `VACANT_BEAT`. See: docs/decisions/0077-idle-nodes-wake-together.md.
 
 use core::time::Duration;
 
@@ -11,7 +11,7 @@ use quorate_state::CONTROL;
 use super::Node;
 use crate::consensus::group::{Group, Heartbeat};
 use crate::event::Event;
-use crate::limits::{BEAT, LEASE, REST_AFTER, REST_REVIEW_EVERY, REST_SLACK, TICK};
+use crate::limits::{BEAT, LEASE, REST_AFTER, REST_REVIEW_EVERY, REST_SLACK, TICK, VACANT_BEAT};
 use crate::stream::NodeStream;
 
 #[derive(Debug)]
@@ -31,11 +31,13 @@ impl Beat {
     }
 
     /// The heartbeats of a tick. They go by the time, because the ticks of a node at rest come together.
-    pub(super) fn tick(&mut self, now: Duration) -> Heartbeat {
-        if now + TICK / 2 < self.at + BEAT {
+    pub(super) fn tick(&mut self, period: Duration, now: Duration) -> Heartbeat {
+        if now + TICK / 2 < self.at + period {
             return Heartbeat::None;
         }
-        (self.at, self.was_full) = (now, !self.was_full);
+        // After a longer pause, quiet partitions cannot wait for the next beat.
+        let is_late = now > self.at + BEAT + TICK / 2;
+        (self.at, self.was_full) = (now, is_late || !self.was_full);
         if self.was_full { Heartbeat::All } else { Heartbeat::UnlessQuiet }
     }
 
@@ -57,7 +59,17 @@ impl Node {
     pub fn rests_until(&self) -> Option<Duration> {
         // The others leave it to control's heartbeat to wake them, so their own leave with the answer.
         let slack = if self.leads.contains(&CONTROL) { Duration::ZERO } else { REST_SLACK };
-        (self.now >= self.beat.stirred_at + REST_AFTER).then(|| self.beat.at + BEAT + slack)
+        self.is_at_rest().then(|| self.beat.at + self.beat_period() + slack)
+    }
+
+    fn is_at_rest(&self) -> bool {
+        self.now >= self.beat.stirred_at + REST_AFTER
+    }
+
+    /// From the last beat to the next. A node without connections leaves out the beats that skip quiet partitions.
+    pub(super) fn beat_period(&self) -> Duration {
+        let is_vacant = self.is_at_rest() && self.connections.all.is_empty();
+        if is_vacant && self.beat.was_full { VACANT_BEAT } else { BEAT }
     }
 
     /// Ends the rest if something is overdue. Returns whether this tick reviews all groups.
@@ -70,10 +82,23 @@ impl Node {
         if !is_calm {
             self.beat.stir(now);
         }
-        let reviews = self.rests_until().is_none() || now >= self.beat.reviewed_at + REST_REVIEW_EVERY;
+        let reviews = !self.is_at_rest() || now >= self.beat.reviewed_at + REST_REVIEW_EVERY;
         if reviews {
             self.beat.reviewed_at = now;
         }
         reviews
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn beat_that_ends_a_long_pause_includes_quiet_partitions() {
+        for (after_ms, is_full) in [(100, false), (125, false), (126, true), (190, true)] {
+            let heartbeat = Beat::new(Duration::ZERO).tick(BEAT, Duration::from_millis(after_ms));
+            assert_eq!(heartbeat == Heartbeat::All, is_full, "after {after_ms} ms");
+        }
     }
 }

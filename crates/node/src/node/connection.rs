@@ -4,6 +4,7 @@
 //! Does not: speak MQTT; see [`crate::Client`].
 //! Invariants: an entry exists from `ClientRequest::Connect` to `ClientRequest::Closed`; a filter's count equals the
 //! number of connections that subscribe to it here with the same target, and of its places in `lingering` and `overdue`.
+//! A filter that relies on a summary counts there instead.
 //! Limits: bounded by the listener's limit of connections.
 
 use core::time::Duration;
@@ -22,6 +23,7 @@ use quorate_state::{
 use super::barrier::Announcement;
 use super::lingering::Lingering;
 use super::parts::Parts;
+use super::route_families::Families;
 use super::shares::Joining;
 use super::subscribes::Subscribes;
 use crate::durable::Durable;
@@ -156,6 +158,7 @@ pub(super) struct Connections {
     /// Boxed: ascending keys leave the nodes of the tree half empty.
     pub(super) all: BTreeMap<ConnId, Box<Connection>>,
     pub(super) routes: Shards<HashMap<(TopicFilter, RouteTarget), LocalRoute>>,
+    pub(super) families: Families,
     pub(super) lingering: Lingering,
     /// Filters of closed connections that still count only because control was busy.
     pub(super) overdue: VecDeque<(TopicFilter, RouteTarget)>,
@@ -212,6 +215,7 @@ impl Connections {
         }
         self.awaited.clear();
         self.routes = Shards::default();
+        self.families = Families::default();
         self.overdue.clear();
         self.unrouted.clear();
         self.lingering = Lingering::default();

@@ -1,8 +1,8 @@
 //! The routes that lead direct messages to this node.
 //!
 //! Owns: when this node announces a route to control, and when it withdraws one. Does not: hold the table; see `routing`.
-//! Invariants: a route is announced while a connection here has its filter. All but shared routes may outlive their connections: a message
-//! that follows one finds no subscriber here, as it would have found none elsewhere.
+//! Invariants: a route or its summary is announced while a connection here has its filter. All but shared routes may outlive their
+//! connections: a message that follows one finds no subscriber here, as it would have found none elsewhere.
 //! Limits: `ROUTE_LINGER`, `ROUTES_LINGERING_MAX`, `ROUTES_ENDED_PER_TICK_MAX`; each new subscription ends one that is overdue.
 //! See: docs/decisions/0074-routes-end-in-steps.md.
 
@@ -143,10 +143,20 @@ impl Node {
         if let Some((filter, target)) = self.connections.overdue.pop_front() {
             self.drop_local_route(filter, target);
         }
+        self.count_route(filter, target)
+    }
+
+    fn count_route(&mut self, filter: TopicFilter, target: RouteTarget) -> StreamSeq {
         let route = (filter, target);
         if let Some(known) = self.connections.routes.of_mut(route.0.as_str()).get_mut(&route) {
             known.count += 1;
             return known.seq;
+        }
+        // The other routes decide whether a publisher hears that nobody is subscribed, so they stay exact.
+        if matches!(target, RouteTarget::NodeQos0(_))
+            && let Some(summary) = self.connections.families.join(&route.0, self.config.family_routes_max)
+        {
+            return self.count_route(summary, target);
         }
         // The route may outlive the connection, whose filters share their storage.
         let kept = (route.0.copied(), target);
@@ -157,11 +167,19 @@ impl Node {
 
     fn drop_local_route(&mut self, filter: TopicFilter, target: RouteTarget) {
         let route = (filter, target);
-        let Some(known) = self.connections.routes.of_mut(route.0.as_str()).get_mut(&route) else { return };
+        let Some(known) = self.connections.routes.of_mut(route.0.as_str()).get_mut(&route) else {
+            if let Some(summary) = self.connections.families.leave_summary(&route.0) {
+                self.drop_local_route(summary, target);
+            }
+            return;
+        };
         known.count = known.count.saturating_sub(1);
         if known.count == 0 {
             self.connections.routes.of_mut(route.0.as_str()).remove(&route);
             let (filter, target) = route;
+            if matches!(target, RouteTarget::NodeQos0(_)) {
+                self.connections.families.route_ended(&filter);
+            }
             self.push(CONTROL, &Command::RouteRemove { filter, target }, Op::Quiet);
         }
     }

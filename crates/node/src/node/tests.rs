@@ -44,6 +44,7 @@ mod retained_flush;
 mod route_sweep;
 mod send_windows;
 mod shares;
+mod summary_routes;
 mod takeover;
 mod transfer;
 mod wills;
@@ -183,6 +184,7 @@ fn config_with_seed(record: NodeRecord, seed: u64) -> NodeConfig {
         seed,
         memory: MemoryShares::default(),
         copies_per_step_max: limits::COPIES_PER_STEP_MAX,
+        family_routes_max: limits::FAMILY_ROUTES_MAX,
         site: None,
         record,
     }

@@ -46,7 +46,8 @@ pub async fn route(
         retained_partition: retained_partition(topic.as_str(), admin.router.partitions).0,
         partitions: found.partitions.iter().map(|partition| partition.0).collect(),
         nodes: name(&found.nodes),
-        nodes_qos0: name(&found.nodes_qos0),
+        // These routes serve subscriptions that a partition has too. Without one, only a summary has matched.
+        nodes_qos0: if found.partitions.is_empty() { Vec::new() } else { name(&found.nodes_qos0) },
         connections: found.local.len() as u64,
         shares: found.shares.iter().map(|share| share.share.as_str().to_owned()).collect(),
         findings: Vec::new(),
@@ -88,7 +89,8 @@ fn findings(explanation: &RouteExplanation, found: &RouteMatch, read_only: bool)
     let others: Vec<&str> =
         explanation.nodes.iter().chain(&explanation.nodes_qos0).map(String::as_str).collect();
     if !others.is_empty() {
-        let text = format!("Connections on {} have a matching subscription.", others.join(", "));
+        let have = if explanation.nodes_qos0.is_empty() { "have" } else { "may have" };
+        let text = format!("Connections on {} {have} a matching subscription.", others.join(", "));
         add("other_nodes", text, "ask these nodes for the number of connections");
     }
     if !explanation.shares.is_empty() {

@@ -297,6 +297,7 @@ fn new_node(
         seed: u64::from_le_bytes(random()?),
         memory: booted.budget.of_node(),
         copies_per_step_max: quorate_node::limits::COPIES_PER_STEP_MAX,
+        family_routes_max: quorate_node::limits::FAMILY_ROUTES_MAX,
         site: config.site.as_ref().map(site::node_config),
     };
     let heartbeat = Arc::new(Heartbeat::new(clock));

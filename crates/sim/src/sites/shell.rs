@@ -112,6 +112,7 @@ impl Sites {
             listeners: Vec::new(),
             seed,
             copies_per_step_max: crate::features::copies_per_step_max(seed),
+            family_routes_max: crate::features::family_routes_max(seed),
             // So little that entries and bodies are read from the disk.
             memory: MemoryShares {
                 entries_bytes_max: 4096,

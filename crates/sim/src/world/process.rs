@@ -454,6 +454,7 @@ impl World {
             listeners: Vec::new(),
             seed,
             copies_per_step_max: crate::features::copies_per_step_max(seed),
+            family_routes_max: crate::features::family_routes_max(seed),
             memory: MemoryShares {
                 entries_bytes_max: self.features.cache_bytes as usize,
                 send_window_bytes: crate::features::send_window_bytes(seed),

@@ -24,6 +24,7 @@ mod restore;
 mod retained;
 mod revoked_certificates;
 mod secrets;
+mod summary_routes;
 mod sys;
 mod tokens;
 mod top;

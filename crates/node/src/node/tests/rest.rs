@@ -24,9 +24,21 @@ impl Sleepers {
             (NodeId(id.into()), ticker)
         });
         let mut sleepers = Sleepers { tickers: tickers.collect(), world, wakes: BTreeSet::new() };
-        (0..5000).for_each(|_| sleepers.advance());
-        sleepers.wakes.clear();
+        sleepers.settle();
         sleepers
+    }
+
+    fn with_clients_on(mut self, nodes: &[u64]) -> Sleepers {
+        for node in nodes {
+            self.world.connect(*node, 9, &format!("idle-{node}"), DURABLE);
+        }
+        self.settle();
+        self
+    }
+
+    fn settle(&mut self) {
+        (0..5000).for_each(|_| self.advance());
+        self.wakes.clear();
     }
 
     /// One millisecond passes.
@@ -65,16 +77,43 @@ impl Sleepers {
 }
 
 #[test]
-fn idle_cluster_wakes_once_for_each_beat_and_keeps_its_leases_as_long() {
-    for apart in [0, 7, 19, 33, 48] {
-        let mut sleepers = Sleepers::new(MS * apart);
+fn idle_cluster_wakes_once_for_each_beat_and_half_as_often_without_clients() {
+    use limits::{BEAT, LEASE, REST_SLACK, VACANT_BEAT};
+    // Node 1 leads control. The nodes with a client, the oldest that their leases get, and the wake-ups in 2 s.
+    let cases: [(&[u64], _, _); 4] =
+        [(&[1, 2, 3], BEAT, 20), (&[1], BEAT, 20), (&[2, 3], BEAT + REST_SLACK, 20), (&[], BEAT, 10)];
+    for ((occupied, age_max, wakes), apart) in
+        cases.into_iter().flat_map(|case| [0, 7, 19, 33, 48].map(|apart| (case, apart)))
+    {
+        let mut sleepers = Sleepers::new(MS * apart).with_clients_on(occupied);
         let elections = sleepers.world.led.len();
         for _ in 0..2000 {
             sleepers.advance();
-            let least = sleepers.world.now + limits::LEASE - limits::BEAT;
-            assert!(sleepers.world.members.values().all(|member| member.lease_until >= least));
+            for (id, member) in &sleepers.world.members {
+                let age = sleepers.world.now + LEASE - member.lease_until;
+                assert!(
+                    age <= if occupied.contains(&id.0) { age_max } else { VACANT_BEAT },
+                    "{id} of {occupied:?}"
+                );
+            }
         }
-        assert_eq!((sleepers.wakes.len(), sleepers.world.led.len()), (20, elections), "{apart} ms apart");
+        let seen = (sleepers.wakes.len(), sleepers.world.led.len());
+        assert_eq!(seen, (wakes, elections), "clients on {occupied:?}, {apart} ms apart");
+    }
+}
+
+#[test]
+fn first_client_brings_the_usual_beat_back_within_a_tick() {
+    for offset_ms in (0..200).step_by(20) {
+        let mut sleepers = Sleepers::new(MS * 7);
+        (0..offset_ms).for_each(|_| sleepers.advance());
+        sleepers.wake(NodeId(2), Some(Event::DiskLow(false)));
+        sleepers.world.connect(2, 1, "device", DURABLE);
+        for since_ms in 0..1500 {
+            sleepers.advance();
+            let age = sleepers.world.now + limits::LEASE - sleepers.world.members[&NodeId(2)].lease_until;
+            assert!(since_ms < 50 || age <= limits::BEAT + limits::TICK / 2, "{age:?} at {offset_ms}");
+        }
     }
 }
 
@@ -103,8 +142,11 @@ fn silent_node_ends_the_rest_before_anything_is_due() {
 #[test]
 fn session_expires_at_rest_within_a_beat() {
     // Heartbeats and reviews wake the partition too, so the deadline must fall between them.
-    for offset_ms in [0, 50, 100, 150] {
-        let mut sleepers = Sleepers::new(MS * 7);
+    let cases: [(&[u64], _); 2] = [(&[1, 2, 3], 125), (&[], 225)];
+    for ((occupied, late_ms), offset_ms) in
+        cases.into_iter().flat_map(|case| [0, 50, 100, 150].map(|ms| (case, ms)))
+    {
+        let mut sleepers = Sleepers::new(MS * 7).with_clients_on(occupied);
         (0..offset_ms).for_each(|_| sleepers.advance());
         sleepers.world.connect(2, 1, "device", SessionExpiry::After(3));
         sleepers.world.request(2, 1, ClientRequest::Closed { expiry: None, normal: true });
@@ -112,12 +154,13 @@ fn session_expires_at_rest_within_a_beat() {
             let group = &sleepers.world.members[&NodeId(1)].node.groups[&home("device")];
             group.machine().partition().unwrap().counts().sessions
         };
+        let others = sessions(&sleepers) - 1;
         (0..500).for_each(|_| sleepers.advance());
         (1..=3).for_each(|node| sleepers.world.event(NodeId(node), Event::DiskLow(false)));
         (501..3000).for_each(|_| sleepers.advance());
-        assert_eq!((sleepers.resting(), sessions(&sleepers)), (3, 1));
-        (0..125).for_each(|_| sleepers.advance());
-        assert_eq!(sessions(&sleepers), 0, "offset {offset_ms} ms");
+        assert_eq!((sleepers.resting(), sessions(&sleepers)), (3, others + 1));
+        (0..late_ms).for_each(|_| sleepers.advance());
+        assert_eq!(sessions(&sleepers), others, "offset {offset_ms} ms");
     }
 }
 

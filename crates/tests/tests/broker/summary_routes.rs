@@ -1,0 +1,48 @@
+//! A gateway with more similar filters than a node announces one by one. See: docs/decisions/0090-summary-routes.md.
+
+use quorate_tests::Cluster;
+use quorate_tests::raw::{Connect, Packet, Raw, publish_bytes, subscribe_bytes};
+
+/// More than `FAMILY_ROUTES_MAX`.
+const FILTERS: usize = 4200;
+const NO_MATCHING_SUBSCRIBERS: u8 = 0x10;
+
+fn topic(number: usize) -> String {
+    format!("plant/{number:04}/cmd")
+}
+
+#[test]
+fn gateway_gets_exactly_its_qos_0_messages_before_and_after_its_node_is_killed() {
+    let mut cluster = Cluster::start("summary-routes", 3).unwrap();
+    let session = Connect::durable("gateway");
+    let (mut gateway, _) = Raw::connect(cluster.node(2).mqtt_port, &session).unwrap();
+    let filters: Vec<String> = (0..FILTERS).map(topic).collect();
+    gateway.send(&subscribe_bytes(1, &filters.iter().map(String::as_str).collect::<Vec<_>>())).unwrap();
+    assert!(matches!(gateway.read().unwrap(), Some(Packet::Suback { reason: 1, .. })));
+    gateway.unsubscribe(&topic(FILTERS - 2)).unwrap();
+
+    let (mut publisher, _) = Raw::connect(cluster.node(0).mqtt_port, &Connect::transient("office")).unwrap();
+    publisher.send(&publish_bytes(&topic(FILTERS), b"on", false, Some(1))).unwrap();
+    assert!(matches!(
+        publisher.read().unwrap(),
+        Some(Packet::Puback { reason: NO_MATCHING_SUBSCRIBERS, .. })
+    ));
+    let (_, explanation) = cluster.get(0, &format!("/v1/route?topic={}", topic(FILTERS))).unwrap();
+    assert!(explanation.contains("no_receivers"), "{explanation}");
+
+    let mut check = |gateway: &mut Raw| {
+        for number in [FILTERS, FILTERS - 2, 0, FILTERS - 1] {
+            publisher.send(&publish_bytes(&topic(number), b"on", false, None)).unwrap();
+        }
+        for number in [0, FILTERS - 1] {
+            assert_eq!(gateway.receive().unwrap().topic, topic(number));
+        }
+    };
+    check(&mut gateway);
+    cluster.kill(2).unwrap();
+    let (mut gateway, is_present) = Raw::connect(cluster.node(1).mqtt_port, &session).unwrap();
+    assert!(is_present);
+    // Its route follows those of the resumed filters.
+    gateway.subscribe("barrier").unwrap();
+    check(&mut gateway);
+}
