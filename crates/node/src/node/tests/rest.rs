@@ -107,7 +107,9 @@ fn first_client_brings_the_usual_beat_back_within_a_tick() {
     for offset_ms in (0..200).step_by(20) {
         let mut sleepers = Sleepers::new(MS * 7);
         (0..offset_ms).for_each(|_| sleepers.advance());
-        sleepers.wake(NodeId(2), Some(Event::DiskLow(false)));
+        // As in the daemon, the node first makes up for its ticks.
+        sleepers.wake(NodeId(2), Some(Event::Tick));
+        assert_eq!(sleepers.resting(), 3);
         sleepers.world.connect(2, 1, "device", DURABLE);
         for since_ms in 0..1500 {
             sleepers.advance();
@@ -127,8 +129,8 @@ fn client_ends_the_rest_of_all_replicas() {
 
 #[test]
 fn silent_node_ends_the_rest_before_anything_is_due() {
-    for silent in [1, 2, 3].map(NodeId) {
-        let mut sleepers = Sleepers::new(MS * 19);
+    for (silent, occupied) in (1..=3).map(NodeId).flat_map(|id| [(id, &[1, 2, 3][..]), (id, &[])]) {
+        let mut sleepers = Sleepers::new(MS * 19).with_clients_on(occupied);
         let elections = sleepers.world.led.len();
         sleepers.world.members.get_mut(&silent).unwrap().down = true;
         (0..550).for_each(|_| sleepers.advance());
