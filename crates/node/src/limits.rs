@@ -55,6 +55,9 @@ pub const LEASE: Duration = Duration::from_millis(700);
 /// clocks may run 10 % apart.
 pub const LEASE_WAIT: Duration = Duration::from_millis(770);
 
+/// A leader of control that goes this much longer than a beat without a tick has stalled. Others could not renew their leases in that time.
+pub const LEADER_STALL_MIN: Duration = Duration::from_millis(150);
+
 /// A node renews its lease with its heartbeats, unless its last request is younger than this.
 pub const LEASE_RENEW_AFTER: Duration = Duration::from_millis(25);
 
@@ -399,6 +402,7 @@ pub const ARBITER_CLAIM_KEPT: Duration = Duration::from_secs(5);
 pub const ARBITER_CLAIMS_MAX: usize = 64;
 
 const _: () = assert!(LEASE.as_millis() < LEASE_WAIT.as_millis());
+const _: () = assert!(VACANT_BEAT.as_millis() * 2 + LEADER_STALL_MIN.as_millis() < LEASE.as_millis());
 const _: () = assert!(BEAT.as_millis() * 4 < LEASE.as_millis());
 const _: () = assert!(VACANT_BEAT.as_millis() <= TICK.as_millis() * QUIET_HEARTBEAT_TICKS as u128);
 const _: () = assert!((VACANT_BEAT.as_millis() + REST_SLACK.as_millis()) * 3 < LEASE.as_millis());

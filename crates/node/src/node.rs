@@ -470,7 +470,8 @@ impl Node {
 
     fn tick(&mut self, now: Duration) {
         self.ticks += 1;
-        let heartbeat = self.beat.tick(self.beat_period(), now);
+        let beat_period = self.beat_period();
+        let heartbeat = self.beat.tick(beat_period, now);
         let misses_leader = |group: &Group| !group.is_leading() && group.misses_heartbeat();
         let heirs_are_due = self.rests_until().is_none() && self.ticks.is_multiple_of(limits::ELECTION_TICKS);
         if heirs_are_due || self.groups.values().any(misses_leader) {
@@ -481,7 +482,7 @@ impl Node {
         self.streams.values_mut().for_each(NodeStream::hurry);
         self.tick_local_routes(now);
         self.tick_route_sweep();
-        self.tick_lease(heartbeat != Heartbeat::None, now);
+        self.tick_lease(heartbeat != Heartbeat::None, beat_period, now);
         self.tick_retained(now);
         self.tick_bounds(now);
         self.tick_releases();

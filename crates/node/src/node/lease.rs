@@ -13,7 +13,9 @@ use std::collections::{BTreeMap, VecDeque};
 use quorate_state::{Incarnation, LogIndex, NodeId};
 
 use crate::lease_requests::{LeaseRequests, RequestNumber};
-use crate::limits::{LEASE, LEASE_ASK_AGAIN, LEASE_RENEW_AFTER, LEASE_REQUESTS_MAX, LEASE_WAIT, TICK};
+use crate::limits::{
+    LEADER_STALL_MIN, LEASE, LEASE_ASK_AGAIN, LEASE_RENEW_AFTER, LEASE_REQUESTS_MAX, LEASE_WAIT,
+};
 
 /// A node's own lease, and its requests for it.
 #[derive(Debug, Default)]
@@ -222,9 +224,9 @@ impl LeaseTable {
         is_granted
     }
 
-    /// Time passes; call at every tick. After a pause of this node itself, nobody's lease counts as ended.
-    pub fn tick(&mut self, now: Duration) {
-        if now.saturating_sub(self.ticked_at) > TICK * 5 {
+    /// Time passes; call at every tick. After a stall of this node itself, nobody's lease counts as ended.
+    pub fn tick(&mut self, beat_period: Duration, now: Duration) {
+        if now.saturating_sub(self.ticked_at) > beat_period + LEADER_STALL_MIN {
             self.since = now;
             self.granted_at.clear();
         }
@@ -264,6 +266,7 @@ impl LeaseTable {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::limits::{BEAT, TICK};
 
     const A: NodeId = NodeId(1);
     const B: NodeId = NodeId(2);
@@ -346,7 +349,7 @@ mod tests {
         let mut now = ms(0);
         while now + TICK < late {
             now += TICK;
-            table.tick(now);
+            table.tick(BEAT, now);
         }
         assert!(!table.ended(A, Incarnation(1), LEASE_WAIT));
         assert!(table.ended(A, Incarnation(1), late));
@@ -357,7 +360,7 @@ mod tests {
     #[test]
     fn lease_not_ended_right_after_a_pause_of_the_leader() {
         let mut table = LeaseTable::new(ms(0));
-        table.tick(ms(5000));
+        table.tick(BEAT, ms(5000));
         assert!(!table.ended(A, Incarnation(1), ms(5000)));
     }
 

@@ -278,13 +278,13 @@ impl Node {
         })
     }
 
-    pub(super) fn tick_lease(&mut self, is_beat: bool, now: Duration) {
+    pub(super) fn tick_lease(&mut self, is_beat: bool, beat_period: Duration, now: Duration) {
         if !self.renewing && self.is_declared_dead() {
             self.give_up_incarnation();
         }
         self.renew_lease(is_beat, now);
         if let Some(table) = &mut self.lease_table {
-            table.tick(now);
+            table.tick(beat_period, now);
         }
         self.tick_losses(now);
     }

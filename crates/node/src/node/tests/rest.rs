@@ -142,6 +142,28 @@ fn silent_node_ends_the_rest_before_anything_is_due() {
 }
 
 #[test]
+fn leader_that_oversleeps_a_little_still_gives_up_a_silent_node_on_time() {
+    use limits::{LEADER_STALL_MIN, LEASE_WAIT, TICK};
+    for occupied in [&[1, 2, 3][..], &[]] {
+        for (late, is_on_time) in [(LEADER_STALL_MIN, true), (LEADER_STALL_MIN + MS, false)] {
+            let mut sleepers = Sleepers::new(MS * 19).with_clients_on(occupied);
+            while sleepers.wakes.is_empty() {
+                sleepers.advance();
+            }
+            let due = sleepers.world.now + LEASE_WAIT + TICK;
+            sleepers.world.members.get_mut(&NodeId(3)).unwrap().down = true;
+            sleepers.world.now = sleepers.world.members[&NodeId(1)].node.rests_until().unwrap() + late - MS;
+            while sleepers.world.now < due {
+                sleepers.advance();
+            }
+            let leader = &sleepers.world.members[&NodeId(1)].node;
+            let given_up = [2, 3].map(|id| leader.has_given_up(NodeId(id)));
+            assert_eq!(given_up, [false, is_on_time], "{late:?} late, clients on {occupied:?}");
+        }
+    }
+}
+
+#[test]
 fn session_expires_at_rest_within_a_beat() {
     // Heartbeats and reviews wake the partition too, so the deadline must fall between them.
     let cases: [(&[u64], _); 2] = [(&[1, 2, 3], 125), (&[], 225)];
