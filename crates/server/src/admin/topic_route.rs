@@ -1,7 +1,7 @@
 //! `/v1/route`: who would receive a message of a topic, and why nobody, if so.
 //!
 //! Owns: the translation of a route match into the API's types, and its findings. Does not: match; `Routing` does.
-//! Invariants: reads the routes only.
+//! Invariants: changes nothing. Limits: `ADMIN_PEER_TIMEOUT` for the nodes that it asks.
 
 use axum::extract::State;
 use axum::response::Json;
@@ -9,10 +9,13 @@ use quorate_api::{Diagnosis, ErrorBody, RouteExplanation};
 use quorate_codec::{Text, TopicName};
 use quorate_node::routing::{RouteMatch, retained_partition};
 use quorate_node::system_topics::is_read_only;
+use quorate_state::NodeId;
 use serde::Deserialize;
 
 use crate::admin::error::{ApiError, ApiQuery};
+use crate::admin::gather::ask_all;
 use crate::admin::state::AdminState;
+use crate::inquiry::message::{Answer, Inquiry};
 
 /// Which topic.
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
@@ -37,23 +40,34 @@ pub async fn route(
         return Err(ApiError::bad_request("topic_invalid", message, hint));
     };
     let found = admin.router.routing.read().matches(topic.as_str());
-    let name = |nodes: &[quorate_state::NodeId]| {
-        nodes.iter().map(|node| admin.diagnostics.history.name(*node)).collect()
-    };
+    let nodes_qos0 = nodes_qos0(&admin, &topic, &found).await;
+    let name = |nodes: &[NodeId]| nodes.iter().map(|node| admin.diagnostics.history.name(*node)).collect();
     let mut explanation = RouteExplanation {
         node: admin.node_name.to_string(),
         topic: topic.as_str().to_owned(),
         retained_partition: retained_partition(topic.as_str(), admin.router.partitions).0,
         partitions: found.partitions.iter().map(|partition| partition.0).collect(),
         nodes: name(&found.nodes),
-        // These routes serve subscriptions that a partition has too. Without one, only a summary has matched.
-        nodes_qos0: if found.partitions.is_empty() { Vec::new() } else { name(&found.nodes_qos0) },
+        nodes_qos0: name(&nodes_qos0),
         connections: found.local.len() as u64,
         shares: found.shares.iter().map(|share| share.share.as_str().to_owned()).collect(),
         findings: Vec::new(),
     };
     explanation.findings = findings(&explanation, &found, is_read_only(topic.as_str()));
     Ok(Json(explanation))
+}
+
+/// A route of QoS 0 may be a summary, or outlast its connection, so its node is asked. A node that cannot say stays in the list.
+async fn nodes_qos0(admin: &AdminState, topic: &TopicName, found: &RouteMatch) -> Vec<NodeId> {
+    // These routes serve subscriptions that a partition has too.
+    let mut nodes = if found.partitions.is_empty() { Vec::new() } else { found.nodes_qos0.clone() };
+    let question = |node| (node, node, Inquiry::HasSubscriber { topic: topic.as_str().to_owned() });
+    for (asked, answer) in ask_all(&admin.inquiry, nodes.clone().into_iter().map(question)).await {
+        if let Some(Answer::HasSubscriber(false)) = answer {
+            nodes.retain(|node| *node != asked);
+        }
+    }
+    nodes
 }
 
 fn findings(explanation: &RouteExplanation, found: &RouteMatch, read_only: bool) -> Vec<Diagnosis> {
@@ -89,8 +103,7 @@ fn findings(explanation: &RouteExplanation, found: &RouteMatch, read_only: bool)
     let others: Vec<&str> =
         explanation.nodes.iter().chain(&explanation.nodes_qos0).map(String::as_str).collect();
     if !others.is_empty() {
-        let have = if explanation.nodes_qos0.is_empty() { "have" } else { "may have" };
-        let text = format!("Connections on {} {have} a matching subscription.", others.join(", "));
+        let text = format!("Connections on {} have a matching subscription.", others.join(", "));
         add("other_nodes", text, "ask these nodes for the number of connections");
     }
     if !explanation.shares.is_empty() {
@@ -115,7 +128,7 @@ fn findings(explanation: &RouteExplanation, found: &RouteMatch, read_only: bool)
 
 #[cfg(test)]
 mod tests {
-    use quorate_state::{GroupId, NodeId};
+    use quorate_state::GroupId;
 
     use super::*;
 

@@ -52,6 +52,12 @@ async fn try_answer(context: &InquiryContext, inquiry: Inquiry) -> Result<Answer
             Some(filter) => Answer::OfConnections(of_connections(context, connections, &filter, max)),
             None => Answer::Unknown,
         },
+        Inquiry::HasSubscriber { topic } => match topic_of(&topic) {
+            Some(topic) => {
+                Answer::HasSubscriber(!context.router.routing.read().matches(topic.as_str()).local.is_empty())
+            }
+            None => Answer::Unknown,
+        },
         Inquiry::Retained { groups, filter, after, max } => {
             match list_retained(context, ids(groups), filter, after, max).await? {
                 Some(rows) => Answer::Retained(rows),

@@ -51,6 +51,11 @@ pub enum Inquiry {
         /// At most so many in all.
         max: usize,
     },
+    /// Whether a connection of the node asked has a subscription that matches a topic.
+    HasSubscriber {
+        /// Topic.
+        topic: String,
+    },
     /// Retained messages of these groups.
     Retained {
         /// Groups.
@@ -220,6 +225,8 @@ pub enum Answer {
     Subscriptions(Rows<SubscriptionFound, SubscriptionPlace>),
     /// To [`Inquiry::OfConnections`]: of the first ones, in the order in which they were given, as far as the limits allow.
     OfConnections(Vec<ConnectionFound>),
+    /// To [`Inquiry::HasSubscriber`].
+    HasSubscriber(bool),
     /// To [`Inquiry::Retained`].
     Retained(Rows<RetainedSummary, String>),
     /// To [`Inquiry::RetainedMessage`].

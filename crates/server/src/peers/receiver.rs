@@ -118,7 +118,11 @@ impl PeerReceiver {
                 match PeerMessage::decode(frame.payload) {
                     Ok(PeerMessage::Forward(message)) => {
                         context.metrics.forwards_in.add(1);
+                        let before = deliveries.len();
                         let early = routing.forwarded_deliveries(peer, &message, &mut deliveries);
+                        if early == 0 && deliveries.len() == before {
+                            context.metrics.forwards_unmatched.add(1);
+                        }
                         context.metrics.dropped_moved.add(early);
                     }
                     Ok(PeerMessage::ForwardShared { draw, shares, message }) => {

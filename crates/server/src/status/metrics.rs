@@ -167,6 +167,8 @@ pub struct Metrics {
     pub forwards_out: Counter,
     /// Direct messages that came from other nodes.
     pub forwards_in: Counter,
+    /// Those for which this node had no subscriber.
+    pub forwards_unmatched: Counter,
     /// Publishes whose commit was reported to a connection.
     pub publishes_applied: Counter,
     /// Acknowledgements of clients for deliveries of durable sessions.
@@ -441,7 +443,7 @@ impl Metrics {
         text.by(&catalog::CERTIFICATE_RELOADS, reloads.map(|(result, c)| (result, c.value())));
     }
 
-    fn counters(&self) -> [(Metric, &Counter); 35] {
+    fn counters(&self) -> [(Metric, &Counter); 36] {
         [
             (catalog::CONNECTIONS_ACCEPTED, &self.connections_accepted),
             (catalog::CONNECTIONS_CLOSED, &self.connections_closed),
@@ -459,6 +461,7 @@ impl Metrics {
             (catalog::ACKNOWLEDGEMENTS, &self.acknowledgements),
             (catalog::FORWARDS_OUT, &self.forwards_out),
             (catalog::FORWARDS_IN, &self.forwards_in),
+            (catalog::FORWARDS_UNMATCHED, &self.forwards_unmatched),
             (catalog::ELECTIONS, &self.elections),
             (catalog::PEER_MESSAGES_LOST, &self.peer_messages_lost),
             (catalog::LOG_SYNCS, &self.log_syncs),

@@ -1,5 +1,6 @@
 //! A gateway with more similar filters than a node announces one by one. See: docs/decisions/0090-summary-routes.md.
 
+use quorate_api::RouteExplanation;
 use quorate_tests::Cluster;
 use quorate_tests::raw::{Connect, Packet, Raw, publish_bytes, subscribe_bytes};
 
@@ -11,14 +12,34 @@ fn topic(number: usize) -> String {
     format!("plant/{number:04}/cmd")
 }
 
+fn subscribed_gateway(cluster: &Cluster, session: &Connect) -> Raw {
+    let (mut gateway, _) = Raw::connect(cluster.node(2).mqtt_port, session).unwrap();
+    let filters: Vec<String> = (0..FILTERS).map(topic).collect();
+    gateway.send(&subscribe_bytes(1, &filters.iter().map(String::as_str).collect::<Vec<_>>())).unwrap();
+    assert!(matches!(gateway.read().unwrap(), Some(Packet::Suback { reason: 1, .. })));
+    gateway
+}
+
+#[test]
+fn explanation_names_only_nodes_that_have_a_subscriber() {
+    let cluster = Cluster::start("summary-explained", 3).unwrap();
+    let _gateway = subscribed_gateway(&cluster, &Connect::durable("gateway"));
+    let (mut pump, _) = Raw::connect(cluster.node(1).mqtt_port, &Connect::durable("pump")).unwrap();
+    pump.subscribe(&topic(FILTERS)).unwrap();
+    let explain = |place, number| -> RouteExplanation {
+        let (_, body) = cluster.get(place, &format!("/v1/route?topic={}", topic(number))).unwrap();
+        serde_json::from_str(&body).unwrap()
+    };
+    for (number, place) in [(0, 2), (FILTERS - 1, 2), (FILTERS, 1)] {
+        assert_eq!(explain(0, number).nodes_qos0, [explain(place, number).node], "topic {number}");
+    }
+}
+
 #[test]
 fn gateway_gets_exactly_its_qos_0_messages_before_and_after_its_node_is_killed() {
     let mut cluster = Cluster::start("summary-routes", 3).unwrap();
     let session = Connect::durable("gateway");
-    let (mut gateway, _) = Raw::connect(cluster.node(2).mqtt_port, &session).unwrap();
-    let filters: Vec<String> = (0..FILTERS).map(topic).collect();
-    gateway.send(&subscribe_bytes(1, &filters.iter().map(String::as_str).collect::<Vec<_>>())).unwrap();
-    assert!(matches!(gateway.read().unwrap(), Some(Packet::Suback { reason: 1, .. })));
+    let mut gateway = subscribed_gateway(&cluster, &session);
     gateway.unsubscribe(&topic(FILTERS - 2)).unwrap();
 
     let (mut publisher, _) = Raw::connect(cluster.node(0).mqtt_port, &Connect::transient("office")).unwrap();
@@ -39,6 +60,8 @@ fn gateway_gets_exactly_its_qos_0_messages_before_and_after_its_node_is_killed()
         }
     };
     check(&mut gateway);
+    let unmatched = cluster.metric(2, "quorate_forwards_unmatched_total").unwrap();
+    assert_eq!(unmatched.into_values().collect::<Vec<_>>(), [2.0]);
     cluster.kill(2).unwrap();
     let (mut gateway, is_present) = Raw::connect(cluster.node(1).mqtt_port, &session).unwrap();
     assert!(is_present);

@@ -145,6 +145,8 @@ catalog! {
             "direct messages queued for other nodes, once per node";
         FORWARDS_IN = Counter "quorate_forwards_in_total" []
             "direct messages received from other nodes";
+        FORWARDS_UNMATCHED = Counter "quorate_forwards_unmatched_total" []
+            "direct messages from other nodes that no subscription on this node matched";
     }
     "Log and worker" {
         LOG_SYNCS = Counter "quorate_log_syncs_total" []
