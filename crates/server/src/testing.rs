@@ -252,6 +252,7 @@ impl TestClient {
             match self.stream.read(&mut buffer) {
                 Ok(0) => return true,
                 Ok(_) => (),
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => (),
                 Err(error) => return error.kind() != io::ErrorKind::WouldBlock,
             }
         }
@@ -281,7 +282,10 @@ impl TestClient {
                 return packet;
             }
             let mut buffer = [0; 4096];
-            let read = self.stream.read(&mut buffer).unwrap();
+            let read = match self.stream.read(&mut buffer) {
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                read => read.unwrap(),
+            };
             assert!(read > 0, "the server closed");
             self.input.extend_from_slice(&buffer[..read]);
         }

@@ -35,6 +35,7 @@ pub use binary::binary;
 pub use cluster::{Cluster, Node};
 pub use serve::Serve;
 
+use std::io;
 use std::time::{Duration, Instant};
 
 /// The longest any condition may take to come true.
@@ -64,6 +65,22 @@ pub fn wait_at_most<T>(
         }
         anyhow::ensure!(start.elapsed() < deadline, "waited {deadline:?} for {what}");
         pause();
+    }
+}
+
+/// Repeats a read that a signal has interrupted.
+///
+/// Linux does not restart a read from a socket with a timeout. Even an ignored signal ends it: SIGCHLD does, if a child exits while its
+/// parent thread is starting another.
+///
+/// # Errors
+/// Every other error of the read.
+pub fn uninterrupted<T>(mut read: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    loop {
+        match read() {
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            result => return result,
+        }
     }
 }
 

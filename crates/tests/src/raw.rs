@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::DEADLINE;
+use crate::{DEADLINE, uninterrupted};
 
 /// Reason code of DISCONNECT: another connection has taken over the session.
 pub const SESSION_TAKEN_OVER: u8 = 0x8e;
@@ -424,7 +424,7 @@ impl Raw {
             }
             self.stream.set_read_timeout(Some(left))?;
             let mut chunk = [0; 16 * 1024];
-            match self.stream.read(&mut chunk) {
+            match uninterrupted(|| self.stream.read(&mut chunk)) {
                 Ok(0) => return Ok(Some(None)),
                 Ok(count) => self.received.extend_from_slice(chunk.split_at(count).0),
                 Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {}
@@ -608,7 +608,25 @@ fn parse_publish(head: u8, body: &[u8]) -> Result<Publish> {
 
 #[cfg(test)]
 mod tests {
+    use std::net::TcpListener;
+    use std::process::Command;
+
     use super::*;
+
+    #[test]
+    fn read_outlasts_a_signal() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut raw = Raw::open(listener.local_addr().unwrap().port()).unwrap();
+        let (mut server, _) = listener.accept().unwrap();
+        let reading = std::thread::spawn(move || raw.read());
+        // Stopping and continuing a process interrupts the reads of all its threads.
+        for _ in 0..20 {
+            let script = "kill -STOP $PPID; kill -CONT $PPID";
+            assert!(Command::new("sh").args(["-c", script]).status().unwrap().success());
+        }
+        let _may_have_failed = server.write_all(&[0xe0, 1, SESSION_TAKEN_OVER]);
+        assert_eq!(reading.join().unwrap().unwrap(), Some(Packet::Disconnect { reason: SESSION_TAKEN_OVER }));
+    }
 
     #[test]
     fn publish_of_any_length_parses_as_it_was_made() {

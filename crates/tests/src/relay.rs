@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use crate::pause;
+use crate::{pause, uninterrupted};
 
 /// Bytes that go through at once.
 const PIECE_BYTES: usize = 4096;
@@ -199,7 +199,7 @@ fn carry(mut from: &TcpStream, mut to: &TcpStream, shared: &Shared, dialler: &Di
     let cuts = shared.cuts.load(Ordering::Relaxed);
     let is_answer = from.peer_addr().is_ok_and(|peer| peer.port() == shared.to);
     while !shared.over.load(Ordering::Relaxed) && shared.cuts.load(Ordering::Relaxed) == cuts {
-        let count = match from.read(&mut piece) {
+        let count = match uninterrupted(|| from.read(&mut piece)) {
             Ok(0) => break,
             Ok(count) => count,
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => continue,
@@ -235,7 +235,7 @@ fn carry_far(mut from: &TcpStream, mut to: &TcpStream, shared: &Shared, distance
         });
         let mut piece = [0; PIECE_BYTES];
         while !shared.over.load(Ordering::Relaxed) {
-            let part = match from.read(&mut piece) {
+            let part = match uninterrupted(|| from.read(&mut piece)) {
                 Ok(count @ 1..) => piece.iter().take(count).copied().collect(),
                 Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => continue,
                 Ok(0) | Err(_) => break,

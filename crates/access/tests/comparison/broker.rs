@@ -136,7 +136,10 @@ impl Client {
                 return packet;
             }
             let mut chunk = [0; 4096];
-            let count = self.stream.read(&mut chunk).unwrap();
+            let count = match self.stream.read(&mut chunk) {
+                Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+                read => read.unwrap(),
+            };
             assert!(count > 0, "Mosquitto closed the connection");
             self.input.extend_from_slice(&chunk[..count]);
         }

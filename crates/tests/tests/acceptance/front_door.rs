@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use quorate_api::{Readiness, SessionExplanation, SessionPage};
-use quorate_tests::{Cluster, DEADLINE, let_pass, wait_for};
+use quorate_tests::{Cluster, DEADLINE, let_pass, uninterrupted, wait_for};
 
 /// The promise: no new connection after so long.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -314,7 +314,7 @@ fn closes(port: u16, before: &[u8]) -> bool {
     stream.set_read_timeout(Some(DEADLINE)).unwrap();
     let connect = b"\x10\x0d\0\x04MQTT\x04\x02\0\x3c\0\x01c";
     let _sent = stream.write_all(&[before, connect].concat());
-    !matches!(stream.read(&mut [0; 4]), Ok(read) if read > 0)
+    !matches!(uninterrupted(|| stream.read(&mut [0; 4])), Ok(read) if read > 0)
 }
 
 #[test]

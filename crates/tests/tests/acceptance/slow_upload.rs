@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use quorate_tests::raw::{Connect, publish_bytes};
-use quorate_tests::{DEADLINE, Serve};
+use quorate_tests::{DEADLINE, Serve, uninterrupted};
 use tokio_tungstenite::tungstenite::{ClientRequestBuilder, Message, client};
 
 /// Longer than the deadline of a packet.
@@ -32,7 +32,7 @@ fn websocket_frame_that_trickles_in_is_acknowledged() {
     let frame = [&[0x82, 0xfe], &(packet.len() as u16).to_be_bytes()[..], &[0; 4], &packet].concat();
     stream.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
     for (second, piece) in frame.chunks(frame.len() / SECONDS).enumerate() {
-        let heard = stream.peek(&mut [0]).map_err(|error| error.kind());
+        let heard = uninterrupted(|| stream.peek(&mut [0])).map_err(|error| error.kind());
         assert_eq!(heard, Err(ErrorKind::WouldBlock), "closed after {second} s");
         (&stream).write_all(piece).unwrap();
     }

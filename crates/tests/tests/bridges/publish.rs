@@ -13,7 +13,7 @@ use quorate_tests::credentials::{add_issuer, claims, token};
 use quorate_tests::fault::lacking;
 use quorate_tests::http::Answer;
 use quorate_tests::raw::{Connect, Raw};
-use quorate_tests::{Cluster, DEADLINE, Serve, wait_for};
+use quorate_tests::{Cluster, DEADLINE, Serve, uninterrupted, wait_for};
 use serde_json::{Value, json};
 
 /// One HTTP/1.1 connection.
@@ -55,7 +55,7 @@ impl Caller {
     }
 
     fn is_closed(&mut self) -> bool {
-        matches!(self.0.read(&mut [0]), Ok(0))
+        matches!(uninterrupted(|| self.0.read(&mut [0])), Ok(0))
     }
 }
 
@@ -110,7 +110,7 @@ impl Subscriber {
                 return packet;
             }
             let mut piece = [0; 16 * 1024];
-            let read = self.0.read(&mut piece).unwrap();
+            let read = uninterrupted(|| self.0.read(&mut piece)).unwrap();
             assert!(read > 0, "the subscriber was disconnected");
             self.1.extend_from_slice(&piece[..read]);
         }

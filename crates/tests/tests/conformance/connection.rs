@@ -12,6 +12,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use quorate_tests::uninterrupted;
 
 use crate::decode::{Connack, Hex, Message, Packet, decode, packet_length};
 use crate::packet::{self, DISCONNECT, PINGREQ, PUBACK, PUBCOMP, PUBREC, PUBREL, Publish, Version};
@@ -102,7 +103,7 @@ impl Connection {
             ensure!(!left.is_zero(), "{} waits for a packet until the deadline", self.name);
             self.stream.set_read_timeout(Some(left))?;
             let mut chunk = [0; 16 * 1024];
-            match self.stream.read(&mut chunk) {
+            match uninterrupted(|| self.stream.read(&mut chunk)) {
                 Ok(0) => return self.ended(),
                 Ok(count) => self.received.extend(&chunk[..count]),
                 Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {}
@@ -137,7 +138,7 @@ impl Connection {
         if self.pending.is_empty() && self.received.is_empty() {
             ensure!(Instant::now() < self.deadline, "{} waits for a packet until the deadline", self.name);
             self.stream.set_read_timeout(Some(Duration::from_millis(10)))?;
-            match self.stream.peek(&mut [0]) {
+            match uninterrupted(|| self.stream.peek(&mut [0])) {
                 Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
                     return Ok(None);
                 }

@@ -7,6 +7,7 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use quorate_tests::uninterrupted;
 
 use crate::case::{Case, Cx, both};
 use crate::decode::{Packet, decode, packet_length};
@@ -79,7 +80,7 @@ impl WebSocket {
         let left = self.deadline.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
         self.stream.set_read_timeout(Some(left))?;
         let mut chunk = [0; 4096];
-        match self.stream.read(&mut chunk) {
+        match uninterrupted(|| self.stream.read(&mut chunk)) {
             Ok(count) => {
                 self.received.extend(&chunk[..count]);
                 Ok(count > 0)

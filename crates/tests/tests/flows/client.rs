@@ -11,8 +11,8 @@ use quorate_codec::{
     Ack, ConnAck, Connect, Limits, Packet, PacketId, ProtocolVersion, Publish, PublishProperties, PublishQoS,
     ReasonCode, Role, Text, TopicName, UserProperties, decode, encode,
 };
-use quorate_tests::DEADLINE;
 use quorate_tests::raw::subscribe_bytes;
+use quorate_tests::{DEADLINE, uninterrupted};
 
 /// This client has one packet of its own in flight at a time.
 pub const ID: PacketId = NonZeroU16::MIN;
@@ -116,7 +116,7 @@ impl Client {
                 return packet;
             }
             let mut chunk = [0; 4096];
-            let count = self.stream.read(&mut chunk).expect("a packet in time");
+            let count = uninterrupted(|| self.stream.read(&mut chunk)).expect("a packet in time");
             assert!(count > 0, "the broker closed the connection");
             self.received.extend_from_slice(&chunk[..count]);
         }

@@ -87,6 +87,7 @@ fn open(node: &Running, place: usize, before: &[u8], tls: &TlsClient) -> Box<dyn
 fn is_closed(mut stream: Box<dyn Stream>) -> bool {
     match stream.read(&mut [0; 64]) {
         Ok(read) => read == 0,
+        Err(error) if error.kind() == std::io::ErrorKind::Interrupted => is_closed(stream),
         Err(error) => error.kind() != std::io::ErrorKind::WouldBlock,
     }
 }
