@@ -2,8 +2,8 @@
 //!
 //! Owns: quotas and overflow, expiry at assignment, filling the window, the counters that go with it.
 //! Does not: match topics or decide who gets a message.
-//! Invariants: while a connection holds a session and its window is open, nothing is queued or held; every reference
-//! is counted in [`Live`] exactly while it is deferred, queued or inflight; a drop is counted with its reason.
+//! Invariants: while a connection holds a session and its window is open, nothing is queued or held, unless a wider window has yet to
+//! reach it; every reference is counted in [`Live`] exactly while it is deferred, queued or inflight; a drop is counted with its reason.
 //! Limits: `PartitionConfig`. Spec: MQTT 5, 3.3.4, 4.4, 4.6 and 4.9.
 
 use quorate_codec::{PacketId, QoS, ReasonCode};
@@ -20,6 +20,7 @@ use crate::limits::{
 };
 use crate::live::Live;
 use crate::queue::Queued;
+use crate::queue_size::QueueSize;
 use crate::session::{DirtySessions, Session, dirty};
 
 /// Sums over all sessions of a partition.
@@ -36,6 +37,8 @@ pub(crate) struct Totals {
 pub(crate) struct Delivery<'a> {
     pub(crate) now: Timestamp,
     pub(crate) config: &'a PartitionConfig,
+    /// The limits have changed, and some queues may still exceed them.
+    pub(crate) is_sweeping: bool,
     pub(crate) live: &'a mut Live,
     pub(crate) totals: &'a mut Totals,
     pub(crate) effects: &'a mut Vec<Effect>,
@@ -70,6 +73,13 @@ pub(crate) fn queue_bound(config: &PartitionConfig, session: &Session) -> (u64, 
     let Some(flow) = &session.flow else { return (config.queue_messages_max, config.overflow) };
     let overflow = if flow.backlog.drops { Overflow::DropOldest } else { Overflow::RejectPublisher };
     (flow.backlog.messages_max.unwrap_or(config.queue_messages_max), overflow)
+}
+
+/// What counts towards a session's quotas.
+fn backlog(session: &Session) -> QueueSize {
+    // A worker that cannot write holds a whole window, and those messages wait like the others.
+    let sent = if session.flow.is_some() { session.inflight.len() as u64 } else { 0 };
+    QueueSize { messages: session.unsent_messages() + sent, bytes: session.unsent_bytes() }
 }
 
 /// Whether [`Delivery::has_room`] is sure to say yes, and to change nothing.
@@ -394,19 +404,18 @@ impl Delivery<'_> {
 
     /// Which quota one more message would exceed.
     fn excess(&self, session: &Session, messages_max: u64, bytes: u32) -> Option<DropReason> {
-        // A worker that cannot write holds a whole window, and those messages wait like the others.
-        let sent = if session.flow.is_some() { session.inflight.len() as u64 } else { 0 };
-        if session.unsent_messages() + sent >= messages_max {
-            Some(DropReason::QueueMessages)
-        } else if session.unsent_bytes() + u64::from(bytes) > self.config.queue_bytes_max {
-            Some(DropReason::QueueBytes)
-        } else {
-            None
-        }
+        backlog(session).excess(QueueSize { messages: messages_max, ..QueueSize::max_of(self.config) }, bytes)
     }
 
-    /// Drops what is queued beyond the limits, oldest first and whatever `overflow` says: an operator has lowered them.
-    pub(crate) fn shrink(&mut self, session: &mut Session, marks: &mut DirtySessions) {
+    /// Drops about `count_max` messages that are queued beyond the limits, oldest first and whatever `overflow` says: an operator has
+    /// lowered them. Returns whether the queue is then within them.
+    pub(crate) fn shrink(
+        &mut self,
+        session: &mut Session,
+        marks: &mut DirtySessions,
+        count_max: u64,
+    ) -> bool {
+        self.resume_live_if_full(session, marks, 0);
         let PartitionConfig { queue_messages_max, queue_bytes_max, .. } = *self.config;
         // The first limit that is exceeded, and by how much.
         let excess = |session: &Session| {
@@ -419,30 +428,37 @@ impl Delivery<'_> {
             // Their groups have room of their own for them.
             self.give_back_unsent(session, |_| true);
         }
-        while let Some((reason, excess)) = excess(session) {
-            if self.drop_expired_front(session, marks) || self.drop_run(session, marks, reason, excess) {
+        let kept_min = session.queue.len().saturating_sub(count_max);
+        while let Some(excess) = excess(session) {
+            let count_max = session.queue.len().saturating_sub(kept_min);
+            if count_max == 0 {
+                return false;
+            }
+            if self.drop_expired_front(session, marks) || self.drop_run(session, marks, excess, count_max) {
                 continue;
             }
-            let Some(oldest) = self.pop(session, marks) else { return };
+            let Some(oldest) = self.pop(session, marks) else { break };
             self.release(session, oldest);
-            self.lose(session, marks, reason);
+            self.lose(session, marks, excess.0);
         }
+        true
     }
 
-    /// Drops `excess` messages or bytes from the front, as `reason` says, but stops at a shared or expired message. Returns whether it
-    /// dropped any. One entry may drop millions, and counting each of them alone takes a busy node longer than its lease.
+    /// Drops `excess` messages or bytes from the front, as `reason` says, but stops at a shared or expired message and after `count_max`.
+    /// Returns whether it dropped any. Counting a run is several times faster than counting each message.
     fn drop_run(
         &mut self,
         session: &mut Session,
         marks: &mut DirtySessions,
-        reason: DropReason,
-        mut excess: u64,
+        (reason, mut excess): (DropReason, u64),
+        mut count_max: u64,
     ) -> bool {
         let (mut entry, mut references) = (LogIndex(0), 0);
         let (count, bytes) = session.queue.remove_while(|queued| {
-            if excess == 0 || queued.is_shared() || queued.expires.is_past(self.now) {
+            if excess == 0 || count_max == 0 || queued.is_shared() || queued.expires.is_past(self.now) {
                 return false;
             }
+            count_max -= 1;
             let weight = if reason == DropReason::QueueBytes { queued.message.bytes } else { 1 };
             excess = excess.saturating_sub(weight.into());
             session.identifiers.release(queued.identifiers);
@@ -490,12 +506,16 @@ impl Delivery<'_> {
             // A flow's own bound is for publishers that can be refused; nobody can be told any more.
             messages_max = messages_max.max(self.config.queue_messages_max);
         }
-        while let Some(reason) = self.excess(session, messages_max, bytes) {
+        let mut max = QueueSize { messages: messages_max, ..QueueSize::max_of(self.config) };
+        let displaces = overflow == Overflow::DropOldest && max.can_hold(bytes);
+        if displaces && self.is_sweeping {
+            max = max.at_least(backlog(session));
+        }
+        while let Some(reason) = backlog(session).excess(max, bytes) {
             if self.drop_expired_front(session, marks) {
                 continue;
             }
-            let can_fit = messages_max > 0 && u64::from(bytes) <= self.config.queue_bytes_max;
-            if overflow != Overflow::DropOldest || !can_fit {
+            if !displaces {
                 return Err(reason);
             }
             let Some(oldest) = self.pop(session, marks) else { return Err(reason) };

@@ -16,11 +16,14 @@ use crate::group_state::GroupState;
 use crate::ids::GroupId;
 use crate::live::Live;
 use crate::queue::Queued;
+use crate::queue_size::QueueSize;
 use crate::share::Share;
 
 /// What moving messages of a share group needs besides the group.
 pub(crate) struct Dispatch<'a> {
     pub(crate) config: &'a PartitionConfig,
+    /// The limits have changed, and some queues may still exceed them.
+    pub(crate) is_sweeping: bool,
     pub(crate) state: &'a mut GroupState,
     pub(crate) live: &'a mut Live,
     pub(crate) effects: &'a mut Vec<Effect>,
@@ -50,7 +53,7 @@ impl Dispatch<'_> {
         if share.is_ready() {
             return true;
         }
-        while self.excess(share, bytes).is_some() {
+        while excess(share, QueueSize::max_of(self.config), bytes).is_some() {
             if !self.drop_expired_front(share) {
                 return false;
             }
@@ -125,30 +128,21 @@ impl Dispatch<'_> {
         self.state.post_message(member.group, out.freeze(), queued.message);
     }
 
-    fn excess(&self, share: &Share, bytes: u32) -> Option<DropReason> {
-        if share.queue.len() >= self.config.queue_messages_max {
-            Some(DropReason::QueueMessages)
-        } else if share.queue.bytes() + u64::from(bytes) > self.config.queue_bytes_max {
-            Some(DropReason::QueueBytes)
-        } else {
-            None
-        }
-    }
-
-    /// Drops what waits beyond the limits, oldest first: an operator has lowered them.
-    pub(crate) fn shrink(&mut self, share: &mut Share) {
-        loop {
+    /// Drops up to `count_max` messages that wait beyond the limits, oldest first: an operator has lowered them. Returns how many.
+    pub(crate) fn shrink(&mut self, share: &mut Share, count_max: u64) -> u64 {
+        for count in 0..count_max {
             let reason = if share.queue.len() > self.config.queue_messages_max {
                 DropReason::QueueMessages
             } else if share.queue.bytes() > self.config.queue_bytes_max {
                 DropReason::QueueBytes
             } else {
-                return;
+                return count;
             };
             if !self.drop_expired_front(share) && !self.drop_front(share, reason) {
-                return;
+                return count;
             }
         }
+        count_max
     }
 
     fn drop_front(&mut self, share: &mut Share, reason: DropReason) -> bool {
@@ -166,16 +160,25 @@ impl Dispatch<'_> {
     }
 
     fn make_room(&mut self, share: &mut Share, bytes: u32) -> Result<(), DropReason> {
-        while let Some(reason) = self.excess(share, bytes) {
-            if self.drop_expired_front(share) {
-                continue;
-            }
-            let can_fit =
-                self.config.queue_messages_max > 0 && u64::from(bytes) <= self.config.queue_bytes_max;
-            if self.config.overflow != Overflow::DropOldest || !can_fit || !self.drop_front(share, reason) {
+        let mut max = QueueSize::max_of(self.config);
+        let displaces = self.config.overflow == Overflow::DropOldest && max.can_hold(bytes);
+        if displaces && self.is_sweeping {
+            max = max.at_least(size_of_queue(share));
+        }
+        while let Some(reason) = excess(share, max, bytes) {
+            if !self.drop_expired_front(share) && !(displaces && self.drop_front(share, reason)) {
                 return Err(reason);
             }
         }
         Ok(())
     }
+}
+
+fn size_of_queue(share: &Share) -> QueueSize {
+    QueueSize { messages: share.queue.len(), bytes: share.queue.bytes() }
+}
+
+/// Which quota one more message would exceed.
+fn excess(share: &Share, max: QueueSize, bytes: u32) -> Option<DropReason> {
+    size_of_queue(share).excess(max, bytes)
 }

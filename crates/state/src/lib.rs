@@ -49,6 +49,7 @@ mod outbox;
 mod owed;
 mod parted;
 mod queue;
+mod queue_size;
 mod record;
 mod reply;
 mod retained;

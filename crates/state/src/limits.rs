@@ -164,5 +164,9 @@ pub const KEPT_LIST_FILTERS_MIN: usize = 128;
 /// while control has yet to apply as many commands of the partition.
 pub const EXPIRED_AT_ONCE_MAX: u64 = 256;
 
+/// Messages that one entry drops for a lower queue limit: about a millisecond of the worker. Looking at a queue and filling a wider window
+/// count towards it.
+pub const SWEPT_AT_ONCE_MAX: u64 = 16_384;
+
 /// How long an expired session waits for control at most, so that a steady stream of SUBSCRIBEs cannot keep it.
 pub const EXPIRY_WAIT_MS_MAX: u64 = 60_000;

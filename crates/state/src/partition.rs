@@ -70,6 +70,9 @@ pub struct Partition {
     pub(crate) config: PartitionConfig,
     /// The session limits in `config` are not those that the cluster began with.
     limits_were_set: bool,
+    /// Set while the latest limits have not reached every queue.
+    sweep: Option<limits::Sweep>,
+    /// The limits or the sweep differ from the checkpoint.
     dirty_limits: bool,
     pub(crate) state: GroupState,
     sessions: Sessions,
@@ -163,6 +166,7 @@ impl Partition {
         Self {
             config,
             limits_were_set: false,
+            sweep: None,
             dirty_limits: false,
             state: GroupState::default(),
             sessions: Sessions::default(),
@@ -195,9 +199,13 @@ impl Partition {
         &self.config
     }
 
-    /// When a `Tick` is worth proposing: the first session expiry, will, or end of a hold or of identifiers. `None` while nothing happens by time.
+    /// When a `Tick` is worth proposing: the first session expiry, will, or end of a hold or of identifiers; at once while new limits are being
+    /// applied. `None` while nothing happens by time.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Timestamp> {
+        if self.sweep.is_some() {
+            return Some(self.state.now);
+        }
         let wills = [self.sessions.next_will(), self.parted.next()];
         let timers = [self.next_expiry().map(|(at, _)| at), self.state.hold.ends(), self.taken.next_end()]
             .into_iter()
@@ -309,8 +317,8 @@ impl Partition {
     ) -> Option<R> {
         let (session, marks) = self.sessions.get_mut(id)?;
         let (live, totals) = (&mut self.live, &mut self.totals);
-        let (now, news) = (self.state.now, ShareNews::default());
-        let mut delivery = Delivery { now, config: &self.config, live, totals, effects, news };
+        let (now, is_sweeping, news) = (self.state.now, self.sweep.is_some(), ShareNews::default());
+        let mut delivery = Delivery { now, config: &self.config, is_sweeping, live, totals, effects, news };
         let result = work(&mut delivery, session, marks);
         let news = delivery.news;
         if !news.settled.is_empty() || !news.returned.is_empty() {
@@ -494,8 +502,8 @@ impl Partition {
         }
         let queued = self.totals.queued_messages;
         let (live, totals) = (&mut self.live, &mut self.totals);
-        let (now, news) = (self.state.now, ShareNews::default());
-        let mut delivery = Delivery { now, config: &self.config, live, totals, effects, news };
+        let (now, is_sweeping, news) = (self.state.now, self.sweep.is_some(), ShareNews::default());
+        let mut delivery = Delivery { now, config: &self.config, is_sweeping, live, totals, effects, news };
         delivery.give_back(&mut session);
         delivery.discard(&mut session, reason);
         let news = delivery.news;
@@ -636,6 +644,9 @@ impl Apply for Partition {
         let now = self.state.now;
         self.fire_delayed_wills(effects);
         self.expire_sessions(effects);
+        let earlier = effects.len();
+        self.sweep_queues(effects);
+        self.count_sent(effects, earlier);
         self.taken.sweep(now);
         while let Some(expired) = self.retained.pop_expired(now) {
             self.live.release(expired.message.index);

@@ -110,6 +110,8 @@ pub(crate) mod kind {
     pub(crate) const TAKEN: u8 = 54;
     /// Session, resource: how far the events of a resource have come at a publisher.
     pub(crate) const RESOURCE: u8 = 55;
+    /// No key: the first queue that the latest limits have yet to reach.
+    pub(crate) const SWEEP: u8 = 56;
 }
 
 /// Builds a key.

@@ -384,6 +384,11 @@ impl Shares {
         self.by_id.values()
     }
 
+    /// The lowest number in use from this one on.
+    pub(crate) fn first_from(&self, from: ShareId) -> Option<ShareId> {
+        self.by_id.range(from..).next().map(|(id, _)| *id)
+    }
+
     /// In byte order of the filters, after one of them.
     pub(crate) fn iter_after(&self, after: Option<&TopicFilter>) -> impl Iterator<Item = &Share> {
         use std::ops::Bound::{Excluded, Unbounded};

@@ -964,3 +964,34 @@ fn commands_of_early_routes_are_written_and_read_alike() {
     });
     check("early-routes-3.hex", include_str!("golden/early-routes-3.hex"), &written);
 }
+
+#[test]
+fn sweep_of_new_limits_is_written_and_restores() {
+    let (node, control) = (StreamId::Node(NodeId(2), Incarnation(5)), StreamId::Group(CONTROL));
+    let segment =
+        |stream, commands| Segment { stream, first: StreamSeq(1), confirmed: StreamSeq(0), commands };
+    let mut written = Vec::new();
+    // A step looks at 1,024 queues, so it ends before one more session, or before the share groups.
+    for sessions in [1025, 1024] {
+        let connect = |number| Command::Connect {
+            client_id: Text::parse(&format!("pump-{number:04}")).unwrap(),
+            owner: Owner { conn: ConnId(number), ..owner() },
+            clean_start: false,
+            expiry: SessionExpiry::After(60),
+            receive_max: 1,
+            principal: text("plant").into(),
+            will: None,
+            positions: false,
+        };
+        let limits = vec![set_limits(Overflow::DropOldest)];
+        let segments = vec![segment(node, (0..sessions).map(connect).collect()), segment(control, limits)];
+        let entry = Batch { stamp: Timestamp(5_000), segments, leader: vec![] }.encode();
+        let mut partition = Partition::new(PartitionConfig::new(GroupId(3)));
+        partition.apply(LogIndex(1), &entry, &mut Vec::new());
+        written.extend(records(partition.records().last().into_iter()));
+        let stored = partition.records().map(|(key, value)| (key.into(), value.into()));
+        let restored = Partition::restore(partition.config().clone(), LogIndex(1), stored).unwrap();
+        assert_eq!(restored.hash(), partition.hash());
+    }
+    check("sweep-3.hex", include_str!("golden/sweep-3.hex"), &written);
+}

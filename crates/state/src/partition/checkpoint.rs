@@ -18,6 +18,7 @@ use crate::ids::{Epoch, GroupId, LogIndex, SessionId, ShareId, StreamSeq, Timest
 use crate::inbound::Inbound;
 use crate::inflight::Inflight;
 use crate::joined_shares::JoinedShares;
+use crate::partition::limits::Sweep;
 use crate::partition::{NO_ROUTE, Partition};
 use crate::queue::Queue;
 use crate::record::{Key, KeyReader, RECORD_VERSION, RestoreError, kind};
@@ -38,9 +39,7 @@ impl Partition {
             changes.push((meta_key(), Some(self.meta())));
         }
         self.state.changes(&mut changes);
-        if std::mem::take(&mut self.dirty_limits) {
-            changes.extend(self.limits_record().map(|(key, content)| (key, Some(content))));
-        }
+        self.limits_changes(&mut changes);
         changes.extend(std::mem::take(&mut self.ended).into_iter().map(|key| (key, None)));
         for id in self.sessions.take_dirty() {
             if let Some((session, _)) = self.sessions.get_mut(id) {
@@ -148,6 +147,7 @@ impl Partition {
                     .iter()
                     .map(move |(resource, mark)| (resource_key(id, *resource), mark.record()))
             }))
+            .chain(self.sweep_record())
     }
 
     /// A number that is equal for equal states, whatever checkpoints they went through. Reads the whole state.
@@ -303,6 +303,7 @@ impl Partition {
                 }
             }
             kind::LIMITS => self.restore_limits(content).map_err(bad)?,
+            kind::SWEEP => self.sweep = Some(Sweep::of_record(content).map_err(bad)?),
             _ => return self.state.restore_record(&mut key, content),
         }
         key.done()

@@ -70,7 +70,11 @@ impl Partition {
 
     /// Counts the messages that were dropped from queues since there were so many.
     pub(super) fn count_dropped(&mut self, queued_before: u64) {
-        self.copies_made += queued_before.saturating_sub(self.totals.queued_messages) / DROPS_PER_COPY;
+        self.count_drops(queued_before.saturating_sub(self.totals.queued_messages));
+    }
+
+    pub(super) fn count_drops(&mut self, count: u64) {
+        self.copies_made += count / DROPS_PER_COPY;
     }
 
     /// Counts what a command has sent from queues: its effects follow the `earlier` ones.

@@ -63,7 +63,8 @@ impl Partition {
                 "the window is respected"
             );
             let window = usize::from(window_max(&self.config, session));
-            if session.owner().is_some() && session.inflight.has_room(window) {
+            // A wider window is filled when the sweep reaches it.
+            if session.owner().is_some() && session.inflight.has_room(window) && self.sweep.is_none() {
                 assert!(session.queue.is_empty(), "an open window leaves nothing queued");
                 assert!(!session.inflight.has_held(), "an open window leaves nothing held");
             }

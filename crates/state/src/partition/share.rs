@@ -200,7 +200,7 @@ impl Partition {
     ) -> Option<R> {
         let share = self.shares.get_mut(id)?;
         let (config, state, live) = (&self.config, &mut self.state, &mut self.live);
-        let mut dispatch = Dispatch { config, state, live, effects };
+        let mut dispatch = Dispatch { config, is_sweeping: self.sweep.is_some(), state, live, effects };
         let result = work(&mut dispatch, share);
         if share.is_over() {
             dispatch.discard(share);

@@ -25,6 +25,7 @@ mod random;
 mod resource;
 mod share;
 mod share_random;
+mod sweep;
 mod walk;
 mod will_order;
 mod wills;

@@ -303,6 +303,10 @@ fn messages_flow_while_a_fleets_long_queues_grow_are_hashed_and_are_cut() {
             let output =
                 cluster.operate(0, &["cluster", "limits", "--yes", "queue_messages_max=100"]).unwrap();
             assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+            let of_node =
+                |place| cluster.metric(place, "quorate_queued_messages").unwrap().values().sum::<f64>();
+            let are_cut = || (0..3).all(|place| of_node(place) <= 100.0 * count as f64).then_some(());
+            wait_at_most(Duration::from_secs(120), "the queues to be cut", are_cut).unwrap();
         });
         visit_sessions(&run.cluster, 2 * CLIENTS, |_, raw, present| {
             assert!(present);

@@ -5,7 +5,7 @@ use crate::command::{Command, Message, SubscribeFilter};
 use crate::config::SessionLimits;
 use crate::effect::DropReason;
 
-fn set(group: &mut Driven<Partition>, change: impl FnOnce(&mut SessionLimits)) -> Vec<Effect> {
+pub(super) fn set(group: &mut Driven<Partition>, change: impl FnOnce(&mut SessionLimits)) -> Vec<Effect> {
     let mut limits = group.machine.config().session_limits();
     change(&mut limits);
     group.run_from(StreamId::Group(CONTROL), &[Command::SetLimits { limits, replaces: limits }])
