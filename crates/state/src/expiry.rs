@@ -25,7 +25,12 @@ impl Expires {
     }
 
     pub(crate) fn is_past(self, now: Timestamp) -> bool {
-        self != Self::NEVER && now.0 > u64::from(self.0) * 1000
+        self != Self::NEVER && now >= self.past_from()
+    }
+
+    /// The first time at which it is past, unless it is never.
+    pub(crate) fn past_from(self) -> Timestamp {
+        Timestamp(u64::from(self.0) * 1000 + 1)
     }
 
     /// Whole seconds left, 0 when it is past; `None` when it never expires [MQTT-3.3.2-6].

@@ -164,6 +164,9 @@ pub const KEPT_LIST_FILTERS_MIN: usize = 128;
 /// while control has yet to apply as many commands of the partition.
 pub const EXPIRED_AT_ONCE_MAX: u64 = 256;
 
+/// Expired retained messages that an entry removes, besides one for each that it stores: about a millisecond of the worker.
+pub const RETAINED_EXPIRED_AT_ONCE_MAX: usize = 512;
+
 /// Messages that one entry drops for a lower queue limit: about a millisecond of the worker. Looking at a queue and filling a wider window
 /// count towards it.
 pub const SWEPT_AT_ONCE_MAX: u64 = 16_384;

@@ -23,7 +23,7 @@ use crate::ids::{
     WillId,
 };
 use crate::joined_shares::ShareNews;
-use crate::limits::{ONCE_IDENTIFIERS_MAX, SHARE_WINDOW_MAX};
+use crate::limits::{ONCE_IDENTIFIERS_MAX, RETAINED_EXPIRED_AT_ONCE_MAX, SHARE_WINDOW_MAX};
 use crate::live::Live;
 use crate::owed::{LeavingWills, Owed};
 use crate::parted::PartedWills;
@@ -199,18 +199,22 @@ impl Partition {
         &self.config
     }
 
-    /// When a `Tick` is worth proposing: the first session expiry, will, or end of a hold or of identifiers; at once while new limits are being
-    /// applied. `None` while nothing happens by time.
+    /// When a `Tick` is worth proposing: the first will, or end of a session, a retained message, a hold or identifiers; at once while new
+    /// limits are being applied. `None` while nothing happens by time.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Timestamp> {
         if self.sweep.is_some() {
             return Some(self.state.now);
         }
-        let wills = [self.sessions.next_will(), self.parted.next()];
-        let timers = [self.next_expiry().map(|(at, _)| at), self.state.hold.ends(), self.taken.next_end()]
-            .into_iter()
-            .chain(wills);
-        timers.flatten().min()
+        let timers = [
+            self.next_expiry().map(|(at, _)| at),
+            self.retained.next_expiry(),
+            self.sessions.next_will(),
+            self.parted.next(),
+            self.state.hold.ends(),
+            self.taken.next_end(),
+        ];
+        timers.into_iter().flatten().min()
     }
 
     /// The first delivery that is inflight on each connection of a node's incarnation and of later ones.
@@ -648,10 +652,7 @@ impl Apply for Partition {
         self.sweep_queues(effects);
         self.count_sent(effects, earlier);
         self.taken.sweep(now);
-        while let Some(expired) = self.retained.pop_expired(now) {
-            self.live.release(expired.message.index);
-            self.copies_made += 1;
-        }
+        self.expire_retained(RETAINED_EXPIRED_AT_ONCE_MAX);
     }
 
     fn released(&mut self, messages: &[MessageRef], effects: &mut Vec<Effect>) {

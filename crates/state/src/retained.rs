@@ -98,6 +98,11 @@ impl Retained {
         }
     }
 
+    /// When the first message has expired.
+    pub(crate) fn next_expiry(&self) -> Option<Timestamp> {
+        self.timers.first().map(|(expires, _)| expires.past_from())
+    }
+
     /// Deletes one message whose time has passed.
     pub(crate) fn pop_expired(&mut self, now: Timestamp) -> Option<RetainedMessage> {
         let (expires, _) = self.timers.first()?;
@@ -187,8 +192,10 @@ impl Retained {
         None
     }
 
-    pub(crate) fn records(&self) -> impl Iterator<Item = (&str, Vec<u8>)> {
-        self.topics.iter().map(|(topic, message)| (&**topic, message.encode()))
+    /// Without those that have expired at `now`.
+    pub(crate) fn records(&self, now: Timestamp) -> impl Iterator<Item = (&str, Vec<u8>)> {
+        let alive = self.iter().filter(move |(_, message)| !message.expires.is_past(now));
+        alive.map(|(topic, message)| (topic, message.encode()))
     }
 
     /// How many topics have changed since the last checkpoint.

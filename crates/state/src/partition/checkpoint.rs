@@ -81,6 +81,11 @@ impl Partition {
 
     /// All records, in byte order of their keys: a whole snapshot.
     pub fn records(&self) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> {
+        self.records_alive(Timestamp(0))
+    }
+
+    /// The same without the retained messages that have expired at `now`.
+    fn records_alive(&self, now: Timestamp) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> {
         let meta = std::iter::once((meta_key(), self.meta()));
         let sessions =
             self.sessions.iter_by_id().map(|session| (session_key(kind::SESSION, session.id), core(session)));
@@ -103,7 +108,7 @@ impl Partition {
         let blocks = self.sessions.iter_by_id().flat_map(|session| {
             session.queue.records().map(|(number, content)| (block_key(session.id, number), content))
         });
-        let retained = self.retained.records();
+        let retained = self.retained.records(now);
         let retained =
             retained.map(|(topic, content)| (Key::new(kind::RETAINED).text(topic).finish(), content));
         let inbound = self.sessions.iter_by_id().filter(|session| !session.inbound.is_empty());
@@ -153,7 +158,7 @@ impl Partition {
     /// A number that is equal for equal states, whatever checkpoints they went through. Reads the whole state.
     #[must_use]
     pub fn hash(&self) -> u64 {
-        records_hash(self.records())
+        records_hash(self.records_alive(self.state.now))
     }
 
     /// The state that was checkpointed after the entry `applied`. The records come in byte order of their keys.

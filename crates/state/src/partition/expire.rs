@@ -1,8 +1,10 @@
-//! Ending the sessions whose time is over, a few in each entry.
+//! Ending the sessions and retained messages whose time is over, a few in each entry.
 //!
 //! Owns: how many end at once. A fleet that went offline together expires together, and would stop every replica for seconds.
 //! Invariants: no session ends early, and no client resumes an overdue one. Wills have timers of their own, which do not wait.
-//! Limits: `EXPIRED_AT_ONCE_MAX`, `EXPIRY_WAIT_MS_MAX`. Spec: contract D13. See: docs/decisions/0074-routes-end-in-steps.md.
+//! An expired retained message is not read, takes no other's room and is not in the hash, so a replica of an older program may remove it sooner.
+//! Limits: `EXPIRED_AT_ONCE_MAX`, `EXPIRY_WAIT_MS_MAX`, `RETAINED_EXPIRED_AT_ONCE_MAX`. Spec: contract D13.
+//! See: docs/decisions/0074-routes-end-in-steps.md, docs/decisions/0093-retained-messages-expire-in-steps.md.
 
 use crate::effect::{DropReason, Effect};
 use crate::ids::{CONTROL, Timestamp};
@@ -36,6 +38,20 @@ impl Partition {
             }
             self.end_session(session.id, DropReason::SessionEnded, effects);
         }
+    }
+
+    /// Removes up to so many expired retained messages. The rest stays due.
+    pub(super) fn expire_retained(&mut self, count_max: usize) {
+        for _ in 0..count_max {
+            let Some(expired) = self.retained.pop_expired(self.state.now) else { return };
+            self.live.release(expired.message.index);
+            self.copies_made += 1;
+        }
+    }
+
+    /// Expired messages make way for a new one. At least one goes, so that their removal keeps up with any publisher.
+    pub(super) fn make_room_to_retain(&mut self) {
+        self.expire_retained(1 + self.retained.len().saturating_sub(self.config.retained_max));
     }
 
     /// Ends a client's session out of turn if it is overdue.

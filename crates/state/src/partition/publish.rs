@@ -56,6 +56,9 @@ impl Partition {
             self.copies_made += matched.len().saturating_sub(1) as u64;
             shares = self.shares.of_topic(message.topic);
         }
+        if store_retained {
+            self.make_room_to_retain();
+        }
         if store_retained && !self.can_retain(message)
             || !self.have_room(place, message, reference, &matched, effects)
             || !self.shares_have_room(&shares, reference.bytes, effects)

@@ -14,6 +14,7 @@ mod deferred;
 mod early_routes;
 mod exactly_once;
 mod expire;
+mod expire_retained;
 mod explain;
 mod fit;
 mod flow;
