@@ -504,6 +504,12 @@ fn auth_properties(method: &str, data: &[u8]) -> Vec<u8> {
     [vec![0x15], text(method), vec![0x16], binary(data)].concat()
 }
 
+/// The bytes of a small retained PUBLISH of QoS 1 with a Message Expiry Interval.
+pub fn expiring_bytes(topic: &str, packet_id: u16, expiry_s: u32) -> Vec<u8> {
+    let properties = [&[5, 0x02][..], &expiry_s.to_be_bytes()].concat();
+    packet(0x33, &[&text(topic)[..], &packet_id.to_be_bytes(), &properties, b"on"].concat())
+}
+
 fn text(text: &str) -> Vec<u8> {
     binary(text.as_bytes())
 }

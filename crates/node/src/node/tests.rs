@@ -555,7 +555,11 @@ fn publish_command(number: u64, topic: &str, retain: bool) -> Bytes {
 }
 
 fn publish_command_with(payload: String, topic: &str, retain: bool) -> Bytes {
-    let message = Message {
+    command_of(message_with(payload, topic, retain))
+}
+
+fn message_with(payload: String, topic: &str, retain: bool) -> Message {
+    Message {
         topic: TopicName::new(text(topic)).unwrap(),
         qos: QoS::AtLeastOnce,
         retain,
@@ -563,8 +567,11 @@ fn publish_command_with(payload: String, topic: &str, retain: bool) -> Bytes {
         publisher: 0,
         properties: Bytes::new(),
         payload: payload.into(),
-    };
-    let command = Command::Publish { message, store_retained: retain, fan_out: true };
+    }
+}
+
+fn command_of(message: Message) -> Bytes {
+    let command = Command::Publish { store_retained: message.retain, message, fan_out: true };
     let mut encoded = BytesMut::new();
     command.encode(&mut encoded);
     encoded.freeze()

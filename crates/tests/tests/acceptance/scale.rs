@@ -3,8 +3,8 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_tests::raw::{Connect, Packet, Raw, publish_bytes, subscribe_bytes};
-use quorate_tests::{Cluster, wait_at_most};
+use quorate_tests::raw::{Connect, Packet, Raw, expiring_bytes, publish_bytes, subscribe_bytes};
+use quorate_tests::{Cluster, DEADLINE, wait_at_most};
 
 /// Clients that create sessions at once.
 const CLIENTS: usize = 50;
@@ -104,9 +104,19 @@ fn subscribe(raw: &mut Raw, filters: impl Iterator<Item = String>) -> u8 {
 
 /// Publishes to each topic with QoS 1, on the node that is watched. All must be acknowledged with this reason code.
 fn publish(cluster: &Cluster, topics: &[String], retain: bool, expected: u8) {
+    publish_packets(cluster, topics, |topic, id| publish_bytes(topic, b"on", retain, Some(id)), expected);
+}
+
+/// The same with packets that are made from a topic and a packet identifier.
+fn publish_packets(
+    cluster: &Cluster,
+    topics: &[String],
+    encode: impl Fn(&str, u16) -> Vec<u8>,
+    expected: u8,
+) {
     let (mut raw, _) = connect(cluster, 1, &Connect::transient("publisher"));
     for burst in topics.chunks(BURST) {
-        let packets = burst.iter().zip(1..).map(|(topic, id)| publish_bytes(topic, b"on", retain, Some(id)));
+        let packets = burst.iter().zip(1..).map(|(topic, id)| encode(topic, id));
         raw.send(&packets.flatten().collect::<Vec<u8>>()).unwrap();
         for topic in burst {
             let answer = raw.read().unwrap();
@@ -182,6 +192,29 @@ fn million_retained_topics_are_all_given_to_one_filter() {
             got.dedup();
             assert_eq!(got.len(), expected, "{filter}");
         }
+        run.end();
+    }
+}
+
+#[test]
+#[ignore = "minutes long; see CONTRIBUTING.md"]
+fn messages_flow_while_a_million_retained_topics_expire_together() {
+    for count in [100_000, 1_000_000] {
+        let mut run = Run::start("expiring", count);
+        let topics: Vec<String> = (0..count).map(|number| format!("plant/{number}/state")).collect();
+        // Long enough to store them all. Each message gets the time that is left.
+        let end = Instant::now() + Duration::from_secs(5 + count as u64 / 20_000);
+        let left = || end.saturating_duration_since(Instant::now());
+        let expiring = |topic: &str, id| expiring_bytes(topic, id, u32::try_from(left().as_secs()).unwrap());
+        publish_packets(&run.cluster, &topics, expiring, 0);
+        let retained = |cluster: &Cluster, place| {
+            cluster.metric(place, "quorate_retained_messages").unwrap().values().sum::<f64>()
+        };
+        assert_eq!(retained(&run.cluster, 1), count as f64, "stored before any has expired");
+        run.watch("expire", |cluster| {
+            let are_gone = || (0..3).all(|place| retained(cluster, place) == 0.0).then_some(());
+            wait_at_most(left() + DEADLINE, "the messages to be removed", are_gone).unwrap();
+        });
         run.end();
     }
 }

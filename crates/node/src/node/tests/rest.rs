@@ -211,3 +211,34 @@ fn wall_clock_that_is_set_ends_the_rest() {
         assert_eq!(sleepers.resting(), resting, "at {shown_ms}");
     }
 }
+
+#[test]
+fn resting_cluster_removes_expired_retained_messages_and_rests_again() {
+    let mut sleepers = Sleepers::new(MS * 7);
+    let count = 3 * quorate_state::limits::RETAINED_EXPIRED_AT_ONCE_MAX as u64;
+    sleepers.wake(NodeId(1), Some(Event::Tick));
+    sleepers.world.connect(1, 1, "publisher", SessionExpiry::AtClose);
+    for number in 1..=count {
+        let message =
+            Message { expiry_s: Some(7), ..message_with("on".into(), &format!("t/{number}"), true) };
+        let publish =
+            ClientRequest::Publish { number, targets: vec![(GroupId(1), command_of(message))], retain: None };
+        sleepers
+            .world
+            .members
+            .get_mut(&NodeId(1))
+            .unwrap()
+            .node
+            .step(Event::Client(ConnId(1), publish), sleepers.world.now);
+    }
+    sleepers.world.turn(NodeId(1));
+    for retained in [count, 0] {
+        sleepers.settle();
+        for member in sleepers.world.members.values() {
+            let partition = member.node.groups[&GroupId(1)].machine().partition().unwrap();
+            assert_eq!(partition.counts().retained, retained);
+        }
+    }
+    sleepers.settle();
+    assert_eq!(sleepers.resting(), 3);
+}
