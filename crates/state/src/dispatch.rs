@@ -166,7 +166,10 @@ impl Dispatch<'_> {
             max = max.at_least(size_of_queue(share));
         }
         while let Some(reason) = excess(share, max, bytes) {
-            if !self.drop_expired_front(share) && !(displaces && self.drop_front(share, reason)) {
+            if self.drop_expired_front(share) {
+                continue;
+            }
+            if !displaces || !self.drop_front(share, reason) {
                 return Err(reason);
             }
         }
