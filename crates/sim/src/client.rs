@@ -11,8 +11,9 @@ use std::num::NonZeroU16;
 
 use bytes::Bytes;
 use quorate_codec::{
-    Ack, Connect, Disconnect, Packet, PacketId, ProtocolVersion, Publish, PublishQoS, QoS, ReasonCode,
-    RetainHandling, Subscribe, SubscriptionOptions, Text, TopicFilter, TopicName, Unsubscribe, Will,
+    Ack, Connect, Disconnect, Packet, PacketId, ProtocolVersion, Publish, PublishProperties, PublishQoS, QoS,
+    ReasonCode, RetainHandling, Subscribe, SubscriptionOptions, Text, TopicFilter, TopicName, Unsubscribe,
+    Will,
 };
 
 use crate::marks::Mark;
@@ -63,6 +64,8 @@ pub struct Plan {
     pub durable: bool,
     /// The session outlives connections by so many seconds; then it is not `durable`.
     pub expiry_s: Option<u32>,
+    /// Its messages expire after so many seconds.
+    pub lifetime_s: Option<u32>,
     /// Publishes.
     pub publish: Option<PublishPlan>,
     /// Unacknowledged publishes are sent again on the next connection.
@@ -79,6 +82,8 @@ pub struct Plan {
     pub ack_delay: Duration,
     /// Disconnects and connects anew after about this time.
     pub stay: Option<Duration>,
+    /// Is away for more than so many seconds about every other time.
+    pub outwaits_s: Option<u32>,
     /// Connects anew without closing the old connection, about this often.
     pub takeover: Option<Duration>,
     /// First packet identifier.
@@ -432,8 +437,9 @@ impl ModelClient {
             said = true;
         }
         self.end_link(said, tools);
-        // Until a session has expired, or a delayed will is published, or not.
-        let waits_s = self.plan.expiry_s.or(self.plan.will_delay_s.filter(|delay_s| *delay_s > 0));
+        // Until a session or a message has expired, or a delayed will is published, or not.
+        let will_delay_s = self.plan.will_delay_s.filter(|delay_s| *delay_s > 0);
+        let waits_s = self.plan.expiry_s.or(will_delay_s).or(self.plan.outwaits_s);
         let away_max = waits_s.map_or(400, |waits_s| (u64::from(waits_s) * 2200).min(AWAY_MS_MAX));
         let after = self.random.millis(5, away_max);
         tools.wake(after, Timer::Connect);
@@ -544,7 +550,10 @@ impl ModelClient {
         let name = tools.history.topics[usize::from(topic.0)].clone();
         let payload = if empty { Bytes::new() } else { payload::make(id) };
         tools.record(Event::PublishSent { conn, id, topic, qos: qos.level() as u8, dup, retain, empty });
-        let publish = Publish { dup, qos, retain, topic: Some(name), properties: None, payload };
+        let expiring =
+            |lifetime_s| PublishProperties { message_expiry_s: Some(lifetime_s), ..Default::default() };
+        let properties = self.plan.lifetime_s.map(expiring).map(Box::new);
+        let publish = Publish { dup, qos, retain, topic: Some(name), properties, payload };
         tools.wishes.push(Wish::Send { conn, packet: Packet::Publish(publish) });
     }
 
@@ -786,6 +795,7 @@ impl ModelClient {
         let exactly_once = packet_id.filter(|_| publish.qos.level() == QoS::ExactlyOnce);
         let repeated =
             exactly_once.is_some_and(|packet_id| self.inbound.insert(packet_id.get(), id).is_some());
+        let lifetime_s = publish.properties.as_ref().and_then(|properties| properties.message_expiry_s);
         tools.record(Event::Delivered(Delivery {
             client: self.number,
             conn,
@@ -797,6 +807,7 @@ impl ModelClient {
             repeated,
             dup: publish.dup,
             retain: publish.retain,
+            lifetime: lifetime_s.map(|lifetime_s| Duration::from_secs(u64::from(lifetime_s))),
         }));
         if let Some(answer) = answer {
             self.owe(conn, answer, tools);

@@ -116,6 +116,10 @@ pub struct Features {
     pub revocations: bool,
     /// The connections for direct messages between nodes stall now and then, while those for consensus do not.
     pub stalls: bool,
+    /// Some messages have a lifetime.
+    pub lifetimes: bool,
+    /// An operator changes the window of every session, again and again.
+    pub windows: bool,
     /// Pause between a publisher's messages.
     pub publish_every: Duration,
     /// How long faults happen.
@@ -135,6 +139,12 @@ const REVOCATIONS_PERMILLE: u32 = 250;
 
 /// Runs in a thousand that see stalls.
 const STALLS_PERMILLE: u32 = 100;
+
+/// Runs in a thousand that see messages with a lifetime.
+const LIFETIMES_PERMILLE: u32 = 250;
+
+/// Runs in a thousand in which the window of sessions changes.
+const WINDOWS_PERMILLE: u32 = 150;
 
 impl Features {
     /// The world of a seed.
@@ -172,6 +182,8 @@ impl Features {
             backups: false,
             revocations: false,
             stalls: false,
+            lifetimes: false,
+            windows: false,
             publish_every: random.millis(8, 60),
             fault_time: random.millis(6000, 14_000),
             nights: false,
@@ -188,6 +200,8 @@ impl Features {
         let (mut aside, has_faults) = (random.clone().fork(), !calm && !features.nights);
         features.revocations = aside.permille(REVOCATIONS_PERMILLE) && has_faults;
         features.stalls = aside.permille(STALLS_PERMILLE) && has_faults;
+        features.lifetimes = aside.permille(LIFETIMES_PERMILLE);
+        features.windows = aside.permille(WINDOWS_PERMILLE) && has_faults;
         features
     }
 

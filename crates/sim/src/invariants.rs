@@ -12,6 +12,7 @@ mod election_safety;
 mod entry_per_publish;
 mod exactly_once;
 mod log_matching;
+mod message_expiry;
 mod no_acked_loss;
 mod no_phantom;
 mod one_owner;
@@ -53,7 +54,7 @@ impl Broken {
 pub type Check = fn(&History) -> Result<(), Broken>;
 
 /// All of them, by the name of the promise.
-pub const ALL: [(&str, Check); 22] = [
+pub const ALL: [(&str, Check); 23] = [
     ("raft-election-safety", election_safety::check),
     ("raft-log-matching", log_matching::check),
     ("raft-leader-completeness", committed_before_leading::check),
@@ -72,6 +73,7 @@ pub const ALL: [(&str, Check); 22] = [
     ("D11-one-owner", one_owner::check),
     ("D11-session-present", session_present::check),
     ("D12-wills", wills::check),
+    ("D13-message-expiry", message_expiry::check),
     ("D13-session-expiry", session_expiry::check),
     ("D14-share-groups", share_groups::check),
     ("D15-order", order::check),

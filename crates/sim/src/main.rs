@@ -38,12 +38,8 @@ const UNPROVEN: [&str; 1] = ["older-term-counted"];
 const PROVE_SEEDS: u64 = 2000;
 
 /// Known seeds for mutants that are hard to detect. A proof tries them before it searches, so a stale one only costs time.
-const LIKELY_SEEDS: [(&str, u64); 4] = [
-    ("old-lease-trusted", 530),
-    ("subscribe-unmarked", 68),
-    ("retained-unflushed", 100),
-    ("deletion-resurrected", 348),
-];
+const LIKELY_SEEDS: [(&str, u64); 3] =
+    [("old-lease-trusted", 491), ("subscribe-unmarked", 250), ("retained-unflushed", 59)];
 
 #[derive(Default)]
 struct Arguments {

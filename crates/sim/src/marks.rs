@@ -5,9 +5,11 @@
 //! Invariants: `Mark as usize` is its place in `ALL`.
 //! See: docs/simulation.md.
 
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+
 use crate::client::{WILL, ZOMBIE};
 use crate::oracle::{Conn, Event, History, MessageId};
-use std::collections::{BTreeMap, BTreeSet};
 
 /// Seeds of a series from which on every mark must have been reached.
 pub const SEEDS_FOR_ALL: u64 = 1000;
@@ -67,6 +69,8 @@ marks! {
     Blackout, "blackout", "all nodes lost power at once and came back together";
     SessionExpired, "session-expired", "a session ended some time after its connection";
     SessionKept, "session-kept", "a client came back before its session ended";
+    MessageExpiring, "message-expiring", "a message was delivered in the last second of its lifetime";
+    WindowChanged, "window-changed", "a node learned of another window for every session";
     ShareReassigned, "share-reassigned", "a message of a share group went to a second member";
     RetainedDeleted, "retained-deleted", "a retained message was deleted";
     BackupCut, "backup-cut", "a backup was taken";
@@ -186,7 +190,7 @@ impl Clients {
                 match (delivery.dup, delivery.qos) {
                     (true, 2) => Some(Mark::DeliveredTwice),
                     (true, _) => Some(Mark::Redelivered),
-                    _ => None,
+                    _ => delivery.lifetime.filter(Duration::is_zero).map(|_| Mark::MessageExpiring),
                 }
             }
             _ => None,

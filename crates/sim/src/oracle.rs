@@ -149,6 +149,8 @@ pub struct Delivery {
     pub dup: bool,
     /// RETAIN flag.
     pub retain: bool,
+    /// Message Expiry Interval.
+    pub lifetime: Option<Duration>,
 }
 
 /// An event with its time.
@@ -167,6 +169,8 @@ pub struct ClientFacts {
     pub durable: bool,
     /// Its session outlives connections by so much, and no longer.
     pub expiry: Option<Duration>,
+    /// Its messages expire after so long.
+    pub lifetime: Option<Duration>,
     /// Receive Maximum that it announced.
     pub receive_max: u16,
     /// Sends every unacknowledged message again, in order, on the next connection.
@@ -246,6 +250,11 @@ impl History {
     pub fn serves_all(&self, filter: Filter, topic: Topic) -> bool {
         let shared = self.filters.get(usize::from(filter.0)).is_some_and(TopicFilter::is_shared);
         !shared && self.matches(filter, topic)
+    }
+
+    /// After how long a message expires, if it does.
+    pub fn lifetime(&self, id: MessageId) -> Option<Duration> {
+        self.clients.get(id.publisher as usize)?.lifetime
     }
 
     /// Number of a topic, if it is in the table.

@@ -25,8 +25,11 @@ const SHARED: [&str; 2] = ["s/0", "s/1"];
 /// Share groups: two with different filters, which both match one of the topics.
 const SHARES: [&str; 2] = ["$share/g/s/#", "$share/h/s/1"];
 
-const FILTERS: [&str; 10] =
-    ["t/#", "t/a/+", "t/+/1", "t/b/0", "t/c/#", "t/a/0", "+/b/#", "r/+", "t/c/1", NEWS];
+/// Topics of messages with a lifetime. Those on the first two are not retained.
+const EXPIRING: [&str; 8] = ["x/0", "x/1", "x/2", "x/3", "x/4", "x/5", "x/6", "x/7"];
+
+const FILTERS: [&str; 11] =
+    ["t/#", "t/a/+", "t/+/1", "t/b/0", "t/c/#", "t/a/0", "+/b/#", "r/+", "t/c/1", "x/+", NEWS];
 
 /// A topic to which one session subscribes, now and then: what is published in between needs no partition.
 const NEWS: &str = "n/0";
@@ -43,9 +46,12 @@ const SHARE_FILTERS: u16 = RETAINED_FILTERS + RETAINED.len() as u16;
 /// Filter for all retained topics.
 const RETAINED_ALL: Filter = Filter(7);
 
+/// Filter for all topics of messages with a lifetime.
+const EXPIRING_ALL: Filter = Filter(9);
+
 /// Fills the tables of a run.
 pub fn tables(history: &mut History) {
-    for name in TOPICS.iter().chain(&RETAINED).chain(&SHARED).chain(&[NEWS]) {
+    for name in TOPICS.iter().chain(&RETAINED).chain(&SHARED).chain(&[NEWS]).chain(&EXPIRING) {
         history.topics.push(TopicName::new(text(name)).expect("a valid topic"));
     }
     for name in FILTERS.iter().chain(&RETAINED).chain(&SHARES) {
@@ -71,6 +77,15 @@ fn news_topic() -> Topic {
     Topic((TOPICS.len() + RETAINED.len() + SHARED.len()) as u16)
 }
 
+fn expiring_topics() -> Vec<Topic> {
+    (1..=EXPIRING.len() as u16).map(|at| Topic(news_topic().0 + at)).collect()
+}
+
+/// How many retained messages may stay for good.
+pub fn lasting_retained_max(features: &Features) -> u64 {
+    if features.retained { RETAINED.len() as u64 } else { 0 }
+}
+
 fn idle(client_id: String, random: &mut Random) -> Plan {
     // Many clients take the lowest identifier that is free.
     let few_ids = random.permille(300);
@@ -79,6 +94,7 @@ fn idle(client_id: String, random: &mut Random) -> Plan {
         version: if random.permille(600) { ProtocolVersion::V5 } else { ProtocolVersion::V311 },
         durable: false,
         expiry_s: None,
+        lifetime_s: None,
         publish: None,
         resends: false,
         filters: Vec::new(),
@@ -87,6 +103,7 @@ fn idle(client_id: String, random: &mut Random) -> Plan {
         receive_max: *random.pick(&[1, 3, 10, 100]),
         ack_delay: random.millis(0, 40),
         stay: random.permille(300).then(|| random.millis(500, 6000)),
+        outwaits_s: None,
         takeover: None,
         first_packet_id: if few_ids { 0 } else { *random.pick(&[0, 65_500, 65_530]) },
         packet_id_max: if few_ids { PACKET_IDS_FEW } else { u16::MAX },
@@ -138,6 +155,9 @@ pub fn clients(features: &Features, history: &mut History, random: &mut Random) 
             plans.push(expiring(&format!("lasting-{number}"), 15 + random.below(20), random));
         }
     }
+    if features.lifetimes {
+        lifetimes(&mut plans, features, random);
+    }
     plans.into_iter().map(|plan| add(plan, features, history, random)).collect()
 }
 
@@ -147,6 +167,7 @@ fn add(plan: Plan, features: &Features, history: &mut History, random: &mut Rand
     history.clients.push(ClientFacts {
         durable: plan.durable,
         expiry: plan.expiry_s.map(|expiry_s| Duration::from_secs(u64::from(expiry_s))),
+        lifetime: plan.lifetime_s.map(|lifetime_s| Duration::from_secs(u64::from(lifetime_s))),
         receive_max: if five { plan.receive_max } else { u16::MAX },
         resends: plan.resends,
         share: plan
@@ -273,6 +294,35 @@ fn shares(plans: &mut Vec<Plan>, features: &Features, random: &mut Random) {
         plan.client_id = "share-at-most-once".to_owned();
         plan.publish.iter_mut().for_each(|publish| publish.topics = shared_topics());
         plans.push(plan);
+    }
+}
+
+/// Messages with a lifetime, some of them retained; a session whose client is often away for longer, and a reader that comes and goes.
+fn lifetimes(plans: &mut Vec<Plan>, features: &Features, random: &mut Random) {
+    let lifetime_s = 1 + random.below(if features.nights { 6 } else { 3 }) as u32;
+    let five = |name: &str, random: &mut Random| Plan {
+        version: ProtocolVersion::V5,
+        ..idle(name.to_owned(), random)
+    };
+    let topics = expiring_topics();
+    let (passing, retained) = topics.split_at(2);
+    for (name, topics, retain) in [("expiry-publisher", passing, false), ("expiry-writer", retained, true)] {
+        let every = if retain { random.millis(150, 900) } else { features.publish_every * 3 };
+        let (topics, qos) = (topics.to_vec(), acknowledged(random));
+        let publish = PublishPlan { topics, qos, retain, delete_permille: 0, every, window: 4 };
+        plans.push(Plan { lifetime_s: Some(lifetime_s), publish: Some(publish), ..five(name, random) });
+    }
+    for (name, durable) in [("expiry-subscriber", true), ("expiry-reader", false)] {
+        let (qos, stay) = (acknowledged(random), Some(random.millis(200, 2000)));
+        let outwaits_s = durable.then_some(lifetime_s);
+        plans.push(Plan {
+            durable,
+            filters: vec![EXPIRING_ALL],
+            qos,
+            stay,
+            outwaits_s,
+            ..five(name, random)
+        });
     }
 }
 

@@ -17,6 +17,7 @@ mod revocations;
 mod sabotage;
 mod shell;
 mod trouble;
+mod windows;
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -112,6 +113,7 @@ enum Occurrence {
     Backup,
     BackupAnswered(u64, Result<(), String>),
     Revocation,
+    Window,
     Observe,
     Heal,
     Poll,
@@ -246,6 +248,9 @@ impl World {
         if self.features.revocations {
             self.schedule(FAULTS_FROM / 2, Occurrence::Revocation);
         }
+        if self.features.windows {
+            self.schedule(FAULTS_FROM, Occurrence::Window);
+        }
         self.schedule(Duration::from_millis(400), Occurrence::Observe);
         while self.phase != Phase::Done && self.stuck.is_none() {
             let Some((at, occurrence)) = self.agenda.pop() else { break };
@@ -318,6 +323,7 @@ impl World {
             Occurrence::Backup => self.begin_backup(),
             Occurrence::BackupAnswered(number, outcome) => self.backup_answered(number, outcome),
             Occurrence::Revocation => self.change_definitions(),
+            Occurrence::Window => self.change_window(),
             Occurrence::Observe => self.observe(),
             Occurrence::Heal => self.heal(),
             Occurrence::Poll => self.poll(),
@@ -355,6 +361,7 @@ impl World {
             | Occurrence::Backup
             | Occurrence::BackupAnswered(..)
             | Occurrence::Revocation
+            | Occurrence::Window
             | Occurrence::Observe
             | Occurrence::Heal
             | Occurrence::Poll => None,
@@ -431,7 +438,8 @@ impl World {
         // A client whose node died without a word does not know that it must connect again.
         let forsaken = |client: &ModelClient| client.connection().is_some_and(|conn| !self.is_served(conn));
         let restless = self.clients.iter().any(|client| client.restless().is_some() || forsaken(client));
-        if quiet && !restless && self.apart().is_none() {
+        let expiring = self.keeps_expiring_retained();
+        if quiet && !restless && !expiring && self.apart().is_none() {
             self.note(|| "---- at rest; last reads".to_owned());
             self.observe_hashes();
             let readers = workload::final_readers(&self.features, &mut self.history, &mut self.random);
@@ -444,8 +452,11 @@ impl World {
         } else if self.now.saturating_sub(self.delivered_at.max(since)) > DRAIN
             || self.now.saturating_sub(since) > DRAIN_MAX
         {
-            let why =
-                if restless { self.restless() } else { "replicas differ in how far they are".to_owned() };
+            let why = match (restless, expiring) {
+                (true, _) => self.restless(),
+                (false, true) => "expired retained messages are still stored".to_owned(),
+                (false, false) => "replicas differ in how far they are".to_owned(),
+            };
             self.give_up("all is answered and delivered, with no pause of 10 s", why);
         }
     }

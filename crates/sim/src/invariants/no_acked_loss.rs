@@ -4,7 +4,7 @@
 //! A message counts when its session was subscribed for certain from before its first PUBLISH until its PUBACK. What
 //! PUBREC acknowledged is durable in its publisher's partition and still on its way to the others, where an UNSUBSCRIBE may
 //! come before it: a session counts when it was subscribed to the end. Shared subscriptions
-//! are D14's.
+//! are D14's, and messages with a lifetime D13's.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,7 +22,7 @@ pub fn check(history: &History) -> Result<(), Broken> {
     let mut got: BTreeSet<(u32, MessageId)> = BTreeSet::new();
     for entry in &history.entries {
         match &entry.event {
-            Event::PublishSent { id, topic, qos, empty: false, .. } => {
+            Event::PublishSent { id, topic, qos, empty: false, .. } if history.lifetime(*id).is_none() => {
                 if *qos == 2 {
                     exactly_once.insert(*id);
                 }

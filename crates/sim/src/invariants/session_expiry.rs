@@ -10,7 +10,7 @@ use super::Broken;
 use crate::oracle::{Conn, Event, History};
 
 /// How much clocks may differ from the world's, and a little.
-const CLOCK_PERMILLE: u32 = 60;
+pub const CLOCK_PERMILLE: u32 = 60;
 
 /// A connection's end reaches its node at about the time at which the client knows of it.
 const SLACK: Duration = Duration::from_millis(20);
@@ -19,7 +19,7 @@ const SLACK: Duration = Duration::from_millis(20);
 const KNOWN_AFTER: Duration = Duration::from_millis(500);
 
 /// In a calm run, or one with blackouts, a session is gone so long after its time.
-const LATE_MAX: Duration = Duration::from_millis(2500);
+pub const LATE_MAX: Duration = Duration::from_millis(2500);
 
 #[derive(Default)]
 struct Client {

@@ -15,7 +15,7 @@ pub fn record(events: Vec<Event>) -> History {
         topics: ["a", "b"].map(|name| TopicName::new(text(name)).unwrap()).into(),
         filters: ["a", "#"].map(|name| TopicFilter::new(text(name)).unwrap()).into(),
         clients: vec![
-            ClientFacts { durable: true, expiry: None, receive_max: 2, resends: true, share: None };
+            ClientFacts { durable: true, receive_max: 2, resends: true, ..ClientFacts::default() };
             4
         ],
         ..History::default()
@@ -89,6 +89,7 @@ pub fn delivery(conn: u64, seq: u64, packet_id: u16) -> Delivery {
         repeated: false,
         dup: false,
         retain: false,
+        lifetime: None,
     }
 }
 

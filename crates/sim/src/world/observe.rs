@@ -12,6 +12,7 @@ use super::process::Process;
 use super::{Occurrence, World};
 use crate::marks::Mark;
 use crate::oracle::{Event, Fnv};
+use crate::workload;
 
 /// Committed positions of a group that a new leader is asked about.
 const ASKED_MAX: usize = 24;
@@ -153,6 +154,15 @@ impl World {
         processes()
             .flat_map(|process| process.node.status(false, Duration::ZERO).groups)
             .any(|group| group.counts.is_some_and(|counts| counts.queued_messages > 0))
+    }
+
+    /// Whether the partitions hold more retained messages than there are topics on which they last.
+    pub(super) fn keeps_expiring_retained(&self) -> bool {
+        let processes = self.hosts.iter().filter_map(|host| host.process.as_ref());
+        let groups = processes.flat_map(|process| process.node.status(false, Duration::ZERO).groups);
+        let retained: BTreeMap<GroupId, u64> =
+            groups.filter_map(|group| Some((group.group, group.counts?.retained))).collect();
+        retained.values().sum::<u64>() > workload::lasting_retained_max(&self.features)
     }
 
     /// Which replicas have applied more than others; `None` when those of each group are equally far.

@@ -312,7 +312,8 @@ impl World {
                 self.history.level_known_at = self.history.level_known_at.min(self.now + LEVEL_KNOWN);
             }
             Action::Definitions(update) => self.follow_definitions(place, process, *update),
-            Action::Elsewhere(_) | Action::Level(_) | Action::Limits(_) | Action::Gone(_) => {}
+            Action::Limits(_) => self.history.marks.hit(Mark::WindowChanged),
+            Action::Elsewhere(_) | Action::Level(_) | Action::Gone(_) => {}
             Action::Removed => process.dead = true,
             Action::Duty(duty) => {
                 self.history.marks.hit(Mark::DutyChanged);
