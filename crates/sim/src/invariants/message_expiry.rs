@@ -74,9 +74,12 @@ fn check_lifetime(
     now: Duration,
 ) -> Result<(), &'static str> {
     let left = delivery.lifetime.ok_or("has no lifetime")?;
+    // A durable session gets a copy of a retained message. The copy's lifetime is rounded down, and what is left of it once more.
+    let is_copy = delivery.retain && history.clients[delivery.client as usize].durable;
+    let rounded_off = Duration::from_secs(u64::from(is_copy));
     if left > message.lifetime {
         Err("has more time left than it was given")
-    } else if left < message.left_min(now) {
+    } else if left + rounded_off < message.left_min(now) {
         Err("has too little time left")
     } else if (history.calm || history.nights) && !delivery.dup && message.is_long_past(now) {
         Err("came long after its time")
@@ -125,6 +128,13 @@ mod tests {
         for (left_s, expected) in [(None, false), (Some(11), false), (Some(5), true), (Some(4), false)] {
             assert_eq!(is_fine(4, delivery(1, 1, 7), left_s), expected, "{left_s:?}");
         }
+    }
+
+    #[test]
+    fn copy_of_a_retained_message_may_show_one_second_less() {
+        let copy = || Delivery { retain: true, ..delivery(1, 1, 7) };
+        assert!(is_fine(4, copy(), Some(4)));
+        assert!(!is_fine(4, copy(), Some(3)));
     }
 
     #[test]
