@@ -231,9 +231,25 @@ pub const RETAINED_EXAMINED_MAX: usize = 4096;
 /// Topics that are looked at for all questions together until other work has its turn.
 pub const RETAINED_EXAMINED_PER_PASS_MAX: usize = 8 * 1024;
 
-/// Connections of a node whose retained messages are being read at once; the others wait in line. With a page for each, 64 MiB are on their
-/// way. Who waits for a partition that does not answer is not counted.
+/// Connections of a node whose retained messages are being read at once; the others wait in line. One that waits for a silent partition
+/// is not counted.
 pub const RETAINED_READERS_MAX: usize = 256;
+
+/// Bytes of the pages of all connections that have retained messages to read. The more they are, the smaller each page, and the more
+/// messages are fetched once for all of them.
+pub const RETAINED_PAGES_BYTES: usize = 16 * RETAINED_PAGE_BYTES_MAX;
+
+/// Bytes of the smallest such page.
+pub const RETAINED_PAGE_BYTES_MIN: usize = RETAINED_PAGES_BYTES / RETAINED_READERS_MAX;
+
+/// Bytes of a page that are worth a question. A small page is read from fewer partitions at once.
+pub const RETAINED_SHARE_BYTES_MIN: usize = 4 * 1024;
+
+/// Connections that get a fetched message in one step, and sessions in one command: 22 KiB beside the message.
+pub const RETAINED_RECEIVERS_MAX: usize = 1024;
+
+/// How long a fetched message waits for room in its receivers' partitions. It may have been replaced by then, and other fetches need its room.
+pub const RETAINED_HELD_MAX: Duration = Duration::from_millis(300);
 
 /// Bytes of one node's questions that wait for its send window: over 10,000 of the usual size. The node repeats the rest.
 pub const RETAINED_PARKED_BYTES_MAX: usize = 2 * 1024 * 1024;

@@ -24,6 +24,7 @@ mod lease;
 mod line;
 mod lingering;
 mod listing;
+mod load;
 mod local_routes;
 mod losses;
 mod once;

@@ -9,8 +9,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use quorate_codec::{Text, TopicFilter, TopicName};
 use quorate_state::field::Field;
 use quorate_state::{
-    CONTROL, ConnId, DeliverySeq, GroupId, Incarnation, LogIndex, Message, NodeId, Reply, SessionId,
-    StreamId, StreamSeq, Timestamp,
+    CONTROL, ConnId, DeliverySeq, GroupId, Incarnation, LogIndex, Message, MessageRef, NodeId, Reply,
+    SessionId, StreamId, StreamSeq, Timestamp,
 };
 
 use crate::action::PeerAddress;
@@ -306,6 +306,17 @@ pub struct RetainedFound {
     pub done: u32,
     /// In the one after them, continue after this topic.
     pub after: Option<TopicName>,
+    /// The next message of that filter, if it exceeds the room by itself.
+    pub large: Option<Box<LargeRetained>>,
+}
+
+/// A retained message that is named instead of sent, so that a node fetches it once for all its connections.
+#[derive(Clone, PartialEq, Debug)]
+pub struct LargeRetained {
+    /// Topic.
+    pub topic: TopicName,
+    /// Where it is stored, which tells it from the topic's other values.
+    pub stored: MessageRef,
 }
 
 /// A retained message that was found.
@@ -513,6 +524,12 @@ impl PeerMessage {
                 }
                 out.put_u32_le(found.done);
                 put_topic(out, found.after.as_ref());
+                put_topic(out, found.large.as_ref().map(|large| &large.topic));
+                if let Some(large) = &found.large {
+                    out.put_u64_le(large.stored.index.0);
+                    out.put_u32_le(large.stored.offset);
+                    out.put_u32_le(large.stored.bytes);
+                }
             }
             PeerMessage::Forward(direct) => {
                 out.put_u8(15);
@@ -800,7 +817,15 @@ fn read_retained_found(reader: &mut Reader) -> Result<PeerMessage, Malformed> {
         messages.push(RetainedMessage { filter, body, expiry_s });
     }
     let (done, after) = (reader.u32("done")?, read_topic(reader)?);
-    Ok(PeerMessage::RetainedFound { query, found: RetainedFound { messages, done, after } })
+    let large = read_large_retained(reader)?.map(Box::new);
+    Ok(PeerMessage::RetainedFound { query, found: RetainedFound { messages, done, after, large } })
+}
+
+fn read_large_retained(reader: &mut Reader) -> Result<Option<LargeRetained>, Malformed> {
+    let Some(topic) = read_topic(reader)? else { return Ok(None) };
+    let index = LogIndex(reader.u64("index")?);
+    let stored = MessageRef { index, offset: reader.u32("offset")?, bytes: reader.u32("length")? };
+    Ok(Some(LargeRetained { topic, stored }))
 }
 
 fn read_times(reader: &mut Reader) -> Result<PeerMessage, Malformed> {

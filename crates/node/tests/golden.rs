@@ -12,12 +12,14 @@ use quorate_node::RequestNumber;
 use quorate_node::action::PeerAddress;
 use quorate_node::consensus::time::ToldTime;
 use quorate_node::edge::{DirectMessage, SessionDelivery};
-use quorate_node::peer::{PeerMessage, RetainedFound, RetainedMessage, RetainedRoom, RetainedWish};
+use quorate_node::peer::{
+    LargeRetained, PeerMessage, RetainedFound, RetainedMessage, RetainedRoom, RetainedWish,
+};
 use quorate_node::pending_retain::Lull;
 use quorate_node::routing::Draw;
 use quorate_state::{
-    ConnId, DeliverySeq, GroupId, Incarnation, LogIndex, Message, NodeId, Reply, SessionId, StreamId,
-    StreamSeq, Timestamp,
+    ConnId, DeliverySeq, GroupId, Incarnation, LogIndex, Message, MessageRef, NodeId, Reply, SessionId,
+    StreamId, StreamSeq, Timestamp,
 };
 use raft::eraftpb::{Entry, EntryType, MessageType};
 
@@ -194,6 +196,10 @@ fn frames_of_level_3() -> Vec<PeerMessage> {
                 messages: vec![found(0, Some(90)), found(1, None)],
                 done: 1,
                 after: Some(topic()),
+                large: Some(Box::new(LargeRetained {
+                    topic: topic(),
+                    stored: MessageRef { index: LogIndex(43), offset: 50, bytes: 20_000 },
+                })),
             },
         },
         PeerMessage::RetainedFound { query: 7, found: RetainedFound { done: 2, ..RetainedFound::default() } },

@@ -401,6 +401,13 @@ pub enum Command {
         /// QoS granted, identifiers of the subscription, and the message; sent with RETAIN set.
         messages: Vec<(QoS, Option<u32>, Message)>,
     },
+    /// As `Enqueue`, for one message that several sessions share. Receivers whose connection has ended are left out. Not before level 3.
+    EnqueueShared {
+        /// The sessions.
+        receivers: Vec<RetainedReceiver>,
+        /// Sent with RETAIN set.
+        message: Message,
+    },
     /// Brackets a run of `Enqueue`, so that no live message comes between retained ones. The end of the connection also closes the
     /// bracket. Not before level 3.
     DeferLive {
@@ -731,6 +738,19 @@ pub struct ShareMember {
     pub group: GroupId,
     /// Session.
     pub session: SessionId,
+}
+
+/// A session that has asked for a retained message: see [`Command::EnqueueShared`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct RetainedReceiver {
+    /// Session.
+    pub session: SessionId,
+    /// Epoch of the connection.
+    pub epoch: Epoch,
+    /// QoS granted.
+    pub qos: QoS,
+    /// Identifier of the subscription.
+    pub identifier: Option<u32>,
 }
 
 /// A partition that a message goes to, and what it is to do there: see [`Command::Publish`].

@@ -802,6 +802,7 @@ impl Apply for Control {
             | Command::Unsubscribe { .. }
             | Command::Acknowledge { .. }
             | Command::Enqueue { .. }
+            | Command::EnqueueShared { .. }
             | Command::DeferLive { .. }
             | Command::SetFlow(_)
             | Command::AwaitFlow { .. }

@@ -9,7 +9,7 @@ use quorate_codec::{PacketId, QoS, Text};
 
 use crate::command::{
     AdvertisedListener, BackupStep, Command, Duty, Identity, LeaderCommand, Message, NodeRecord,
-    PublishTarget, RouteTarget, SessionExpiry, Voucher, Will, WillAuthor,
+    PublishTarget, RetainedReceiver, RouteTarget, SessionExpiry, Voucher, Will, WillAuthor,
 };
 use crate::config::SessionLimits;
 use crate::field::Field;
@@ -89,6 +89,7 @@ pub(crate) mod tag {
     pub(crate) const CLAIM_MESSAGE: u8 = 55;
     pub(crate) const SUBSCRIBE_ROUTED: u8 = 56;
     pub(crate) const CHECK_ROUTE: u8 = 57;
+    pub(crate) const ENQUEUE_SHARED: u8 = 58;
 }
 
 const PUBLISH_STORE_RETAINED: u8 = 0b01;
@@ -258,6 +259,10 @@ pub(crate) enum CommandView<'a> {
         epoch: Epoch,
         messages: Vec<(QoS, Option<u32>, MessageView<'a>)>,
     },
+    EnqueueShared {
+        receivers: Vec<RetainedReceiver>,
+        message: MessageView<'a>,
+    },
     PublishOnce {
         session: SessionId,
         epoch: Epoch,
@@ -328,6 +333,10 @@ impl<'a> CommandView<'a> {
                 let (session, epoch) = session_epoch(&mut reader)?;
                 let messages = enqueued(&mut reader, MessageView::read)?;
                 Ok(Self::Enqueue { session, epoch, messages })
+            }
+            tag::ENQUEUE_SHARED => {
+                let receivers = list(&mut reader, retained_receiver)?;
+                Ok(Self::EnqueueShared { receivers, message: MessageView::read(reader)? })
             }
             tag::PUBLISH_IDENTIFIED => {
                 let (once, targets) = (Once::read(&mut reader)?, list(&mut reader, publish_target)?);
@@ -424,6 +433,11 @@ fn enqueued<'a, M>(
     }
     reader.done()?;
     Ok(messages)
+}
+
+fn retained_receiver(reader: &mut Reader<'_>) -> Result<RetainedReceiver, DecodeError> {
+    let (session, epoch) = session_epoch(reader)?;
+    Ok(RetainedReceiver { session, epoch, qos: reader.qos()?, identifier: reader.optional_u32()? })
 }
 
 /// A list of messages, each behind its length.
@@ -596,6 +610,17 @@ impl Command {
                     message.encode(out);
                 }
             }
+            Self::EnqueueShared { receivers, message } => {
+                out.put_u8(tag::ENQUEUE_SHARED);
+                put_count(out, receivers.len());
+                for receiver in receivers {
+                    out.put_u64_le(receiver.session.0);
+                    out.put_u64_le(receiver.epoch.0);
+                    out.put_u8(qos_bits(receiver.qos));
+                    put_optional_u32(out, receiver.identifier);
+                }
+                message.encode(out);
+            }
             Self::PurgeOffline { client_id } => {
                 out.put_u8(tag::PURGE_OFFLINE);
                 put_text(out, client_id.as_str());
@@ -695,6 +720,10 @@ impl Command {
             Self::PublishIdentified { once, targets, message } => {
                 30 + once.holds.map_or(0, |_| 18) + 5 * targets.len() + message.encoded_len()
             }
+            Self::EnqueueShared { receivers, message } => {
+                let identifiers = receivers.iter().filter_map(|receiver| receiver.identifier).count();
+                5 + 18 * receivers.len() + 4 * identifiers + message.encoded_len()
+            }
             Self::Acknowledge { packet_ids, .. } => 17 + 2 * packet_ids.len(),
             Self::Connect { client_id, principal, will: None, .. } if principal.voucher != Voucher::Token => {
                 38 + client_id.as_str().len() + principal.name.as_str().len()
@@ -742,6 +771,10 @@ impl Command {
                 let (session, epoch) = session_epoch(&mut reader)?;
                 let messages = enqueued(&mut reader, Message::read)?;
                 Self::Enqueue { session, epoch, messages }
+            }
+            tag::ENQUEUE_SHARED => {
+                let receivers = list(&mut reader, retained_receiver)?;
+                return Ok(Self::EnqueueShared { receivers, message: Message::read(reader)? });
             }
             tag::ACKNOWLEDGE => {
                 let (session, epoch) = session_epoch(&mut reader)?;

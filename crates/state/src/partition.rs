@@ -333,12 +333,15 @@ impl Partition {
 
     /// Whether the command comes from the connection that holds the session; otherwise it is answered.
     fn is_current(&mut self, place: Place, id: SessionId, epoch: Epoch, effects: &mut Vec<Effect>) -> bool {
-        let current =
-            self.sessions.get(id).is_some_and(|session| session.epoch == epoch && session.owner().is_some());
+        let current = self.is_connected(id, epoch);
         if !current {
             self.state.reply(place, Reply::Fenced, effects);
         }
         current
+    }
+
+    fn is_connected(&self, id: SessionId, epoch: Epoch) -> bool {
+        self.sessions.get(id).is_some_and(|session| session.epoch == epoch && session.owner().is_some())
     }
 
     /// The client has answered deliveries: `each` says what that means for one packet identifier. What has room now is sent.
@@ -615,6 +618,7 @@ impl Partition {
             | Command::Acknowledge { .. }
             | Command::Receive { .. }
             | Command::Enqueue { .. }
+            | Command::EnqueueShared { .. }
             | Command::TakeEvent { .. }
             | Command::ShareDeliver { .. } => {
                 unreachable!("read as a view of its own")
@@ -712,7 +716,12 @@ impl Apply for Partition {
                 self.publish_identified(place, &once, &targets, &message, effects);
             }
             Ok(CommandView::Enqueue { session, epoch, messages }) => {
-                self.enqueue(place, (session, epoch), &messages, effects);
+                if self.is_current(place, session, epoch, effects) {
+                    self.enqueue(place, session, &messages, effects);
+                }
+            }
+            Ok(CommandView::EnqueueShared { receivers, message }) => {
+                self.enqueue_shared(place, &receivers, message, effects);
             }
             Ok(CommandView::TakeEvent { event, messages }) => {
                 self.take_event(place, &event, &messages, effects)

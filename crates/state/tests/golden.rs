@@ -966,6 +966,20 @@ fn commands_of_early_routes_are_written_and_read_alike() {
 }
 
 #[test]
+fn shared_retained_message_is_written_and_read_alike() {
+    let receivers =
+        [(1, QoS::AtLeastOnce, Some(7)), (3, QoS::ExactlyOnce, None)].map(|(number, qos, identifier)| {
+            command::RetainedReceiver { session: SessionId(number), epoch: Epoch(2), qos, identifier }
+        });
+    let command = Command::EnqueueShared { receivers: receivers.to_vec(), message: plain_message() };
+    let mut out = bytes::BytesMut::new();
+    command.encode(&mut out);
+    assert_eq!(out.len(), command.encoded_len());
+    check("enqueue-shared-3.hex", include_str!("golden/enqueue-shared-3.hex"), &[hex(&out)]);
+    assert_eq!(Command::decode(&mut out.freeze()), Ok(command));
+}
+
+#[test]
 fn sweep_of_new_limits_is_written_and_restores() {
     let (node, control) = (StreamId::Node(NodeId(2), Incarnation(5)), StreamId::Group(CONTROL));
     let segment =

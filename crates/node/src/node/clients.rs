@@ -56,6 +56,8 @@ pub(super) enum Op {
     Will(WillId, Option<PendingRetain>),
     AwaitWills(ConnId),
     DeferLive(ConnId),
+    /// So many bytes of retained messages for durable sessions.
+    Enqueue(usize),
     Closed(ConnId),
     Join([u8; 16]),
     Operation(OperationNumber),
@@ -348,6 +350,7 @@ impl Node {
                     self.lost_session(conn);
                 }
             }
+            Op::Enqueue(bytes) => self.retained.enqueue_applied(group, bytes),
             Op::DeferLive(conn) => self.live_deferred(conn, now),
             Op::Closed(conn) => self.client(conn, ClientEvent::Ended),
             Op::Will(will, retain) => self.will_done(group, (will, retain), reply, now),

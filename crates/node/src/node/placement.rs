@@ -423,6 +423,7 @@ impl Node {
         self.connections.forget_old();
         self.wills.forget();
         self.wills_routed.clear();
+        self.retained.forget_enqueued();
         self.retained_bounds.forget();
         self.flushes = Flushes::default();
         self.announce();

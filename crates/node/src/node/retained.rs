@@ -1,7 +1,7 @@
 //! Reading retained messages for new subscriptions.
 //!
 //! Owns: the reads of this node's connections: who may ask, what comes back, and where it goes. Does not: store retained messages; decide
-//! what to ask for (see `reads`) or answer (see `answers`).
+//! what to ask for (see `reads`), when to fetch a large message (see `fetches`), or answer (see `answers`).
 //! Invariants: a connection that does not take its messages, and a partition that does not answer, hold up nobody else. A batch is read
 //! after a flush that began while live messages were deferred, so nothing that is read is older than a live message before it.
 //! Limits: `RETAINED_READERS_MAX` connections read at once. A connection is given the next page when the client has taken the one before;
@@ -11,7 +11,7 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use quorate_codec::{QoS, TopicFilter};
+use quorate_codec::{QoS, SubscriptionOptions, TopicFilter};
 use quorate_state::command::{Command, SubscribeFilter};
 use quorate_state::control::RETAINED_BATCHES_LEVEL;
 use quorate_state::hash::partition_of_topic;
@@ -20,16 +20,24 @@ use quorate_state::{ConnId, GroupId, Message};
 use super::Node;
 use super::clients::Op;
 use super::connection::Held;
+use super::load::Room;
 use super::retained_bounds::Bounds;
+use super::streams::encode;
 use crate::edge::ClientEvent;
-use crate::limits::{RETAINED_READERS_MAX, RETAINED_STALL_MAX};
+use crate::limits::{
+    RETAINED_PAGE_BYTES_MAX, RETAINED_PAGE_BYTES_MIN, RETAINED_PAGES_BYTES, RETAINED_READERS_MAX,
+    RETAINED_STALL_MAX,
+};
 use crate::peer::{PeerMessage, RetainedFound, RetainedMessage};
 use crate::send_windows::SendWindows;
 use answers::Questions;
 pub(super) use answers::Wanted;
+use fetches::Fetches;
 use reads::{Asks, Question, Reads};
 
 mod answers;
+mod fetches;
+mod large;
 mod parked;
 mod reads;
 
@@ -50,8 +58,8 @@ pub(super) struct RetainedReads {
     /// Those that may ask when others are done, each once.
     line: VecDeque<ConnId>,
     in_line: BTreeSet<ConnId>,
-    /// Those whose session's partition takes no more for now.
-    without_room: BTreeSet<ConnId>,
+    /// Those whose session's partition takes no more for now, by partition. No set is empty.
+    without_room: BTreeMap<GroupId, BTreeSet<ConnId>>,
     /// Those whose partition defers live messages, with the time of their last progress.
     deferring: BTreeMap<ConnId, Duration>,
     /// Those whose partition has not confirmed that yet.
@@ -60,7 +68,29 @@ pub(super) struct RetainedReads {
     unflushed: BTreeSet<ConnId>,
     /// Some connection that was full is so no more.
     freed: bool,
+    fetches: Fetches,
     questions: Questions,
+}
+
+/// A retained message for one subscription.
+struct Offer {
+    options: SubscriptionOptions,
+    identifier: Option<u32>,
+    message: Message,
+    /// What is left of its lifetime.
+    expiry_s: Option<u32>,
+}
+
+impl Offer {
+    fn new(subscription: &SubscribeFilter, found: &RetainedMessage) -> Option<Offer> {
+        let SubscribeFilter { options, identifier, .. } = *subscription;
+        Some(Offer {
+            options,
+            identifier,
+            message: Message::decode(&found.body).ok()?,
+            expiry_s: found.expiry_s,
+        })
+    }
 }
 
 impl RetainedReads {
@@ -81,10 +111,21 @@ impl RetainedReads {
             self.queries.remove(&query);
         }
         self.reading.remove(&conn);
-        self.without_room.remove(&conn);
+        self.without_room.retain(|_, conns| !conns.remove(&conn) || !conns.is_empty());
         self.deferring.remove(&conn);
         self.undeferred.remove(&conn);
         self.unflushed.remove(&conn);
+        self.fetches.leave(conn);
+    }
+
+    /// A partition has applied a command with retained messages.
+    pub(super) fn enqueue_applied(&mut self, home: GroupId, bytes: usize) {
+        self.fetches.applied(home, bytes);
+    }
+
+    /// The node's streams are gone, with those commands.
+    pub(super) fn forget_enqueued(&mut self) {
+        self.fetches.forget_enqueued();
     }
 
     /// Whether more retained messages may come for a connection.
@@ -112,11 +153,12 @@ impl RetainedReads {
             && self.deferring.is_empty()
             && self.undeferred.is_empty()
             && self.unflushed.is_empty()
+            && self.fetches.is_idle()
     }
 
     /// Whether there are questions that can be answered now, or asked, or SUBACKs that may leave.
     pub(super) fn has_work(&self, windows: &SendWindows) -> bool {
-        self.questions.has_work(windows) || self.line_moves() || self.freed
+        self.questions.has_work(windows) || self.line_moves() || self.freed || self.fetches.has_work()
     }
 
     fn line_moves(&self) -> bool {
@@ -146,8 +188,12 @@ impl Node {
         if self.waits_for_flush(conn) {
             return;
         }
-        if !self.has_room_for(conn) {
-            self.retained.without_room.insert(conn);
+        let home = self.enqueues_into(conn);
+        if let Some((source, large)) = self.retained.readers.get_mut(&conn).and_then(Reads::next_fetch) {
+            self.retained.fetches.join((home, conn), source, large);
+        }
+        if let Some(home) = home.filter(|home| !self.has_room_in(*home) && self.retained.has_more(conn)) {
+            self.retained.without_room.entry(home).or_default().insert(conn);
             return;
         }
         let is_reading = self.retained.reading.contains(&conn);
@@ -158,6 +204,7 @@ impl Node {
             return;
         }
         let asks = if self.reads_in_batches() { Asks::Together } else { Asks::Singly };
+        let page_bytes = self.retained_page_bytes();
         let incarnation = self.incarnation.0 << QUERY_BITS;
         let RetainedReads { next, readers, .. } = &mut self.retained;
         let Some(reads) = readers.get_mut(&conn) else { return };
@@ -165,7 +212,7 @@ impl Node {
             *next += 1;
             incarnation | *next
         };
-        let questions = reads.next_questions(asks, number, now);
+        let questions = reads.next_questions(asks, page_bytes, number, now);
         if reads.is_done() {
             readers.remove(&conn);
         } else if !questions.is_empty() {
@@ -174,6 +221,20 @@ impl Node {
         for question in questions {
             self.retained.queries.insert(question.query, (conn, question.group));
             self.put_question(question);
+        }
+    }
+
+    fn retained_page_bytes(&self) -> usize {
+        let fair = RETAINED_PAGES_BYTES / self.retained.readers.len().max(1);
+        fair.max(RETAINED_PAGE_BYTES_MIN).min(self.retained_room().group_bytes)
+    }
+
+    /// For the messages that are being fetched, and again for those in this node's streams. Clients' commands wait behind the latter.
+    fn retained_room(&self) -> Room {
+        let memory = &self.config.memory;
+        Room {
+            group_bytes: RETAINED_PAGE_BYTES_MAX.min(memory.send_window_bytes),
+            total_bytes: memory.streams_bytes_max / 2,
         }
     }
 
@@ -204,11 +265,22 @@ impl Node {
         self.ask_retained(conn, now);
     }
 
-    /// Whether the partition of a connection's session takes what is read for it.
-    fn has_room_for(&self, conn: ConnId) -> bool {
-        let home = self.connections.all.get(&conn).map(|connection| connection.group);
-        let stream = home.and_then(|group| self.streams.get(&group));
-        stream.is_none_or(|stream| stream.bytes() <= self.config.memory.stream_bytes_max / 2)
+    /// The partition that queues a connection's retained messages; none for a transient session.
+    fn enqueues_into(&self, conn: ConnId) -> Option<GroupId> {
+        let connection = self.connections.all.get(&conn)?;
+        (connection.is_flow || connection.held.as_ref()?.durable).then_some(connection.group)
+    }
+
+    fn has_room_in(&self, home: GroupId) -> bool {
+        self.retained.fetches.has_room_in(home, self.retained_room())
+    }
+
+    /// Sends retained messages to the partition of their sessions.
+    fn push_retained(&mut self, home: GroupId, command: &Command) {
+        let command = encode(command);
+        let bytes = command.len();
+        self.retained.fetches.enqueued(home, bytes);
+        self.push_encoded(home, command, Op::Enqueue(bytes));
     }
 
     fn put_question(&mut self, question: Question) {
@@ -225,6 +297,7 @@ impl Node {
     /// Asks for connections with new subscriptions, and for those that were held up: by others that were reading, or by a partition that
     /// took no more.
     pub(super) fn resume_retained(&mut self, now: Duration) {
+        self.move_fetches(now);
         if self.retained.begun.is_empty()
             && self.retained.line.is_empty()
             && self.retained.without_room.is_empty()
@@ -240,15 +313,17 @@ impl Node {
             self.retained.in_line.remove(&conn);
             self.ask_retained(conn, now);
         }
-        let waiting = self.retained.without_room.iter().copied();
-        for conn in waiting.filter(|conn| self.has_room_for(*conn)).collect::<Vec<_>>() {
-            self.retained.without_room.remove(&conn);
-            self.ask_retained(conn, now);
+        let homes = self.retained.without_room.keys().copied();
+        for home in homes.filter(|home| self.has_room_in(*home)).collect::<Vec<_>>() {
+            for conn in self.retained.without_room.remove(&home).unwrap_or_default() {
+                self.ask_retained(conn, now);
+            }
         }
     }
 
     pub(super) fn tick_retained(&mut self, now: Duration) {
         self.retained.questions.tick(now);
+        self.tick_fetches(now);
         let stalled = self.retained.deferring.iter().filter(|(_, at)| now >= **at + RETAINED_STALL_MAX);
         for conn in stalled.map(|(conn, _)| *conn).collect::<Vec<_>>() {
             self.resume_live(conn);
@@ -284,15 +359,35 @@ impl Node {
     ) {
         let messages =
             messages.into_iter().map(|(body, expiry_s)| RetainedMessage { filter: 0, body, expiry_s });
-        let found =
-            RetainedFound { messages: messages.collect(), done: u32::from(next.is_none()), after: next };
+        let found = RetainedFound {
+            messages: messages.collect(),
+            done: u32::from(next.is_none()),
+            after: next,
+            large: None,
+        };
         self.retained_found(query, found, now);
     }
 
     /// An answer arrives.
     pub(super) fn retained_found(&mut self, query: u64, found: RetainedFound, now: Duration) {
-        let Some((conn, group)) = self.retained.queries.remove(&query) else { return };
-        self.give_retained(conn, group, found, now);
+        let Some((conn, group)) = self.retained.queries.remove(&query) else {
+            return self.retained.fetches.answered(query, found.messages.into_iter().next(), now);
+        };
+        let Some(reads) = self.retained.readers.get_mut(&conn) else { return };
+        let found = reads.answered(group, found);
+        let offers: Vec<Offer> =
+            found.iter().filter_map(|(subscription, found)| Offer::new(subscription, found)).collect();
+        let messages = self.give_retained(conn, offers, now);
+        if !messages.is_empty()
+            && let Some((home, Held { session, epoch, .. })) = self.held(conn)
+        {
+            self.push_retained(home, &Command::Enqueue { session, epoch, messages });
+        }
+        self.retained_given(conn, now);
+    }
+
+    /// Ends a connection's read, or continues it. Its messages must be in their stream, because live ones may follow.
+    fn retained_given(&mut self, conn: ConnId, now: Duration) {
         if self.retained.readers.get_mut(&conn).is_some_and(Reads::take_end) {
             self.resume_live(conn);
             self.flow_seeded(conn);
@@ -316,21 +411,25 @@ impl Node {
         }
     }
 
-    /// Hands retained messages to the connection, or to its durable session when they need an acknowledgement.
-    fn give_retained(&mut self, conn: ConnId, group: GroupId, found: RetainedFound, now: Duration) {
-        let Some(reads) = self.retained.readers.get_mut(&conn) else { return };
-        let Some(connection) = self.connections.all.get(&conn) else { return };
-        let (home, held, is_flow) = (connection.group, connection.held.clone(), connection.is_flow);
+    /// Hands retained messages to the connection. Returns those that the caller must enqueue, because a durable session acknowledges them.
+    fn give_retained(
+        &mut self,
+        conn: ConnId,
+        offers: impl IntoIterator<Item = Offer>,
+        now: Duration,
+    ) -> Vec<(QoS, Option<u32>, Message)> {
         let mut durable = Vec::new();
+        let Some(reads) = self.retained.readers.get_mut(&conn) else { return durable };
+        let Some(connection) = self.connections.all.get(&conn) else { return durable };
+        let Some(held) = &connection.held else { return durable };
+        let is_flow = connection.is_flow;
         let mut direct = false;
-        for (subscription, RetainedMessage { body, expiry_s, .. }) in reads.answered(group, found) {
-            let (Some(held), Ok(mut message)) = (&held, Message::decode(&body)) else { continue };
+        for Offer { options, identifier, mut message, expiry_s } in offers {
             // The partition would leave it out too, but the connection would wait for it.
-            if is_flow && subscription.options.no_local && message.publisher == connection.client {
+            if is_flow && options.no_local && message.publisher == connection.client {
                 continue;
             }
-            let qos = message.qos.min(subscription.options.qos);
-            let identifier = subscription.identifier;
+            let qos = message.qos.min(options.qos);
             if is_flow || (held.durable && qos > QoS::AtMostOnce) {
                 message.expiry_s = expiry_s;
                 durable.push((qos, identifier, message));
@@ -346,11 +445,10 @@ impl Node {
         if direct || !durable.is_empty() {
             self.retained.deferring.entry(conn).and_modify(|at| *at = now);
         }
-        if let Some(held) = held.filter(|_| !durable.is_empty()) {
+        if !durable.is_empty() {
             self.client(conn, ClientEvent::RetainedEnqueued(durable.len()));
-            let command = Command::Enqueue { session: held.session, epoch: held.epoch, messages: durable };
-            self.push(home, &command, Op::Quiet);
         }
+        durable
     }
 
     /// Has the partition of a durable session keep live messages back until `resume_live`.

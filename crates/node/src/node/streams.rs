@@ -455,7 +455,7 @@ fn outboxes_of(from: GroupId) -> RangeInclusive<(GroupId, GroupId)> {
     (from, CONTROL)..=(from, GroupId(u32::MAX))
 }
 
-fn encode(command: &Command) -> Bytes {
+pub(super) fn encode(command: &Command) -> Bytes {
     let mut encoded = BytesMut::with_capacity(command.encoded_len());
     command.encode(&mut encoded);
     encoded.freeze()

@@ -401,11 +401,13 @@ impl World {
             }
             PeerMessage::StreamReject { .. } => self.history.marks.hit(Mark::StreamRewound),
             PeerMessage::StreamAppend { commands, .. } => {
-                let last = commands.last().map(|last| Command::decode(&mut last.clone()));
-                match last {
-                    Some(Ok(Command::Prefetch { .. })) => self.history.marks.hit(Mark::Prefetched),
-                    Some(Ok(Command::CheckRoute { .. })) => self.history.marks.hit(Mark::RouteChecked),
-                    _ => {}
+                for command in commands {
+                    match Command::decode(&mut command.clone()) {
+                        Ok(Command::EnqueueShared { .. }) => self.history.marks.hit(Mark::RetainedFetched),
+                        Ok(Command::Prefetch { .. }) => self.history.marks.hit(Mark::Prefetched),
+                        Ok(Command::CheckRoute { .. }) => self.history.marks.hit(Mark::RouteChecked),
+                        _ => {}
+                    }
                 }
             }
             _ => {}

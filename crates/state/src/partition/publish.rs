@@ -7,6 +7,7 @@
 
 use quorate_codec::QoS;
 
+use crate::command::RetainedReceiver;
 use crate::config::Overflow;
 use crate::delivery::{QUOTA_REFUSAL, dropped, is_below_quotas};
 use crate::effect::{DropReason, Effect, Reply};
@@ -205,13 +206,10 @@ impl Partition {
     pub(super) fn enqueue(
         &mut self,
         place: Place,
-        (session, epoch): (SessionId, Epoch),
+        session: SessionId,
         messages: &[(QoS, Option<u32>, MessageView<'_>)],
         effects: &mut Vec<Effect>,
     ) {
-        if !self.is_current(place, session, epoch, effects) {
-            return;
-        }
         let now = self.state.now;
         self.with_session(session, effects, |delivery, session, marks| {
             for (granted, identifier, message) in messages {
@@ -244,6 +242,21 @@ impl Partition {
                 delivery.accept(session, marks, Queued::new(reference, qos, true, expires, identifiers));
             }
         });
+    }
+
+    /// One retained message for several sessions, which all refer to this one body.
+    pub(super) fn enqueue_shared(
+        &mut self,
+        place: Place,
+        receivers: &[RetainedReceiver],
+        message: MessageView<'_>,
+        effects: &mut Vec<Effect>,
+    ) {
+        for &RetainedReceiver { session, epoch, qos, identifier } in receivers {
+            if self.is_connected(session, epoch) {
+                self.enqueue(place, session, &[(qos, identifier, message)], effects);
+            }
+        }
     }
 
     /// Starts or stops deferring a session's live messages behind its retained ones.

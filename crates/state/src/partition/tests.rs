@@ -734,6 +734,39 @@ fn enqueue_sends_retained_messages_with_the_flag_and_identifier() {
 }
 
 #[test]
+fn shared_retained_message_has_one_body_and_skips_ended_connections() {
+    let mut group = new();
+    let [first, displaced, second] =
+        [("a", 1), ("b", 2), ("c", 3)].map(|(client, conn)| group.connect(client, conn));
+    group.connect("b", 4);
+    let receivers = [
+        (first, QoS::AtLeastOnce, Some(5)),
+        (displaced, QoS::AtLeastOnce, None),
+        (second, QoS::ExactlyOnce, None),
+    ]
+    .map(|(held, qos, identifier)| crate::command::RetainedReceiver {
+        session: held.session,
+        epoch: held.epoch,
+        qos,
+        identifier,
+    });
+    let message = Message { qos: QoS::ExactlyOnce, ..message("r", "image") };
+    let effects = group.one(Command::EnqueueShared { receivers: receivers.to_vec(), message });
+    assert_eq!(group.payloads(&effects), ["image", "image"]);
+    assert_eq!(replies(&effects), []);
+    let delivered = deliveries(&effects);
+    assert_eq!(delivered[0].message, delivered[1].message);
+    for (deliver, receiver) in delivered.iter().zip([receivers[0], receivers[2]]) {
+        assert_eq!((deliver.session, deliver.qos, deliver.retain), (receiver.session, receiver.qos, true));
+        assert_eq!(
+            group.machine.identifiers(deliver.session, deliver.identifiers),
+            receiver.identifier.as_slice()
+        );
+    }
+    group.machine.check();
+}
+
+#[test]
 fn entry_applied_twice_changes_nothing() {
     let mut group = new();
     let held = group.connect("c", 1);

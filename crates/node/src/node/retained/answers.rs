@@ -21,7 +21,7 @@ use crate::limits::{
 };
 use crate::node::Node;
 use crate::node::retained_bounds::NOTHING_RETAINED;
-use crate::peer::{PeerMessage, RetainedFound, RetainedMessage, RetainedRoom, RetainedWish};
+use crate::peer::{LargeRetained, PeerMessage, RetainedFound, RetainedMessage, RetainedRoom, RetainedWish};
 use crate::send_windows::{SendWindows, Traffic};
 
 /// What is asked.
@@ -266,7 +266,9 @@ impl Node {
             for (topic, message, expiry_s) in slice.items {
                 let with_it = bytes.saturating_add(message.bytes);
                 if with_it > room.bytes && !(room.bytes == 0 && messages.is_empty()) {
-                    return (RetainedFound { messages, done: number, after: last }, examined);
+                    let large = (message.bytes > room.bytes)
+                        .then(|| Box::new(LargeRetained { topic, stored: message }));
+                    return (RetainedFound { messages, done: number, after: last, large }, examined);
                 }
                 bytes = with_it;
                 last = Some(topic);
@@ -274,13 +276,16 @@ impl Node {
                 messages.extend(body.map(|body| RetainedMessage { filter: number, body, expiry_s }));
             }
             if slice.resume.is_some() {
-                return (RetainedFound { messages, done: number, after: slice.resume }, examined);
+                return (
+                    RetainedFound { messages, done: number, after: slice.resume, large: None },
+                    examined,
+                );
             }
             if messages.len() >= messages_max || examined >= RETAINED_EXAMINED_MAX {
-                return (RetainedFound { messages, done: number + 1, after: None }, examined);
+                return (RetainedFound { messages, done: number + 1, after: None, large: None }, examined);
             }
         }
         let done = u32::try_from(filters.len()).unwrap_or(u32::MAX);
-        (RetainedFound { messages, done, after: None }, examined)
+        (RetainedFound { messages, done, after: None, large: None }, examined)
     }
 }

@@ -4,8 +4,8 @@
 //! or hand messages over.
 //! Invariants: each partition is asked for a batch of filters at once, and continues where its last answer ended; an answer counts once;
 //! nothing more is asked for while the client has not taken what it was given.
-//! Limits: the questions that are out together ask for one page, `RETAINED_PAGE_MESSAGES_MAX` and `RETAINED_PAGE_BYTES_MAX`, or one
-//! message that is larger; `RETAINED_QUEUED_BYTES_MAX` for what waits. Spec: MQTT 5, 3.3.1.3.
+//! Limits: the questions that are out together ask for one page, `RETAINED_PAGE_MESSAGES_MAX` and `RETAINED_PAGE_BYTES_MAX`, and one
+//! larger message is fetched beside it; `RETAINED_QUEUED_BYTES_MAX` for what waits. Spec: MQTT 5, 3.3.1.3.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -18,11 +18,11 @@ use quorate_state::hash::partition_of_topic;
 use quorate_state::{GroupId, LogIndex};
 
 use crate::limits::{
-    RETAINED_FILTER_BYTES_MAX, RETAINED_FILTERS_MAX, RETAINED_PAGE_BYTES_MAX, RETAINED_PAGE_MESSAGES_MAX,
-    RETAINED_QUEUED_BYTES_MAX,
+    RETAINED_FILTER_BYTES_MAX, RETAINED_FILTERS_MAX, RETAINED_PAGE_BYTES_MAX, RETAINED_PAGE_BYTES_MIN,
+    RETAINED_PAGE_MESSAGES_MAX, RETAINED_QUEUED_BYTES_MAX, RETAINED_SHARE_BYTES_MIN,
 };
 use crate::node::retained_bounds::Bounds;
-use crate::peer::{RetainedFound, RetainedMessage, RetainedRoom, RetainedWish};
+use crate::peer::{LargeRetained, RetainedFound, RetainedMessage, RetainedRoom, RetainedWish};
 
 /// A question without an answer is asked again after this time: its leader may have gone.
 pub(super) const ASK_AGAIN_AFTER: Duration = Duration::from_millis(300);
@@ -65,8 +65,8 @@ struct Place {
     done: usize,
     /// Where to go on in the filter that comes next.
     after: Option<TopicName>,
-    /// The next message is larger than a share of a page.
-    large: bool,
+    /// The next message, if it has to be fetched.
+    large: Option<Box<LargeRetained>>,
     asked: Option<Asked>,
 }
 
@@ -104,6 +104,8 @@ pub(super) struct Reads {
     queued: Vec<Wanted>,
     queued_bytes: usize,
     given: Given,
+    /// The partition whose large message is awaited.
+    fetching: Option<GroupId>,
     /// The connection knows that it has been given everything.
     end_told: bool,
 }
@@ -152,30 +154,20 @@ impl Reads {
     pub(super) fn next_questions(
         &mut self,
         asks: Asks,
+        page_bytes: usize,
         mut number: impl FnMut() -> u64,
         now: Duration,
     ) -> Vec<Question> {
         if self.given != Given::Taken || self.awaits_answers() {
             return Vec::new();
         }
-        let open = self.places.iter().filter(|(_, place)| place.asked.is_none());
-        let mut open: Vec<GroupId> = open.map(|(group, _)| *group).collect();
-        let large =
-            open.iter().copied().find(|group| self.places.get(group).is_some_and(|place| place.large));
-        let room = match large {
-            Some(large) => {
-                open = vec![large];
-                RetainedRoom { messages: 1, bytes: 0 }
-            }
-            None => {
-                open.truncate(if asks == Asks::Singly { 1 } else { usize::MAX });
-                let share = |all: usize| u32::try_from(all / open.len().max(1)).unwrap_or(u32::MAX).max(1);
-                RetainedRoom {
-                    messages: share(RETAINED_PAGE_MESSAGES_MAX),
-                    bytes: share(RETAINED_PAGE_BYTES_MAX),
-                }
-            }
-        };
+        let open = self.places.iter().filter(|(_, place)| place.asked.is_none() && place.large.is_none());
+        let shares_max = page_bytes.max(RETAINED_PAGE_BYTES_MIN) / RETAINED_SHARE_BYTES_MIN;
+        let open = open.take(if asks == Asks::Singly { 1 } else { shares_max });
+        let open: Vec<GroupId> = open.map(|(group, _)| *group).collect();
+        let share = |all: usize| u32::try_from(all / open.len().max(1)).unwrap_or(u32::MAX).max(1);
+        let page_messages = RETAINED_PAGE_MESSAGES_MAX * page_bytes / RETAINED_PAGE_BYTES_MAX;
+        let room = RetainedRoom { messages: share(page_messages), bytes: share(page_bytes) };
         let filters_max = if asks == Asks::Singly { 1 } else { RETAINED_FILTERS_MAX };
         let mut questions = Vec::with_capacity(open.len());
         for group in open {
@@ -186,6 +178,36 @@ impl Reads {
             questions.push(Question { group, query, filters, after, room });
         }
         questions
+    }
+
+    /// A large message to fetch now; none while another one or the client is awaited.
+    pub(super) fn next_fetch(&mut self) -> Option<(GroupId, &LargeRetained)> {
+        if self.given != Given::Taken || self.fetching.is_some() {
+            return None;
+        }
+        let (group, large) =
+            self.places.iter().find_map(|(group, place)| Some((*group, place.large.as_deref()?)))?;
+        self.fetching = Some(group);
+        Some((group, large))
+    }
+
+    /// That message has come, or is gone: the subscription that it was for.
+    pub(super) fn fetched(&mut self) -> Option<&SubscribeFilter> {
+        let group = self.fetching.take()?;
+        let place = self.places.get_mut(&group)?;
+        let topic = place.large.take()?.topic;
+        let mut at = place.done;
+        if at < self.wild {
+            place.after = Some(topic);
+        } else {
+            // A filter without wildcards has no further message.
+            at += place.own.start - self.wild;
+            (place.done, place.after) = (place.done + 1, None);
+            if at + 1 >= place.own.end {
+                self.places.remove(&group);
+            }
+        }
+        self.current.get(at).map(|wanted| &wanted.subscription)
     }
 
     /// Questions that have waited for too long for their answers, to be asked again. What they ask for is read apart from the rest.
@@ -212,11 +234,11 @@ impl Reads {
         let (wild, current) = (self.wild, &self.current);
         let Some(place) = self.places.get_mut(&group) else { return Vec::new() };
         let Some(asked) = place.asked.take() else { return Vec::new() };
-        let RetainedFound { messages, done, after } = found;
+        let RetainedFound { messages, done, after, large } = found;
         let done = usize::try_from(done).unwrap_or(usize::MAX).min(asked.filters);
         let first = place.done;
         let own = place.own.clone();
-        place.large = done == 0 && messages.is_empty() && after == place.after && asked.room.bytes > 0;
+        place.large = large.filter(|_| done < asked.filters);
         place.done += done;
         place.after = after.filter(|_| done < asked.filters);
         if place.done >= wild + own.len() {
@@ -273,7 +295,7 @@ impl Reads {
             std::mem::take(&mut self.queued).into_iter().map(|wanted| (place(&wanted), wanted)).collect();
         all.sort_by_key(|(place, _)| *place);
         self.wild = all.partition_point(|(place, _)| place.is_none());
-        let new = |own| Place { own, done: 0, after: None, large: false, asked: None };
+        let new = |own| Place { own, done: 0, after: None, large: None, asked: None };
         if self.wild > 0 {
             self.places = (1..=partitions).map(|group| (GroupId(group), new(0..0))).collect();
         }

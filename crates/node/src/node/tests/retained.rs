@@ -244,7 +244,7 @@ fn nodes_of_a_lower_level_are_asked_as_they_know_it() {
 }
 
 #[test]
-fn message_larger_than_a_page_comes_alone() {
+fn messages_larger_than_a_page_come_one_by_one() {
     let mut world = World::new(1);
     world.until("ready", World::ready);
     let small: Vec<String> = (0..20).map(|number| format!("r/{number}")).collect();
@@ -254,7 +254,106 @@ fn message_larger_than_a_page_comes_alone() {
     world.connect(1, 3, "sub", SessionExpiry::AtClose);
     world.subscribe(1, 3, "r/+");
     take(&mut world, 1, 3, 24);
-    assert!(seen(&world, 1, 3, given) > large.len());
+    assert!(seen(&world, 1, 3, given) >= large.len());
+}
+
+/// Three nodes with a retained message on `image`, and a node that does not lead its partition.
+fn with_image(bytes: usize) -> (World, u64) {
+    let mut world = World::new(3);
+    world.until("settled", |world| world.ready() && world.now >= Duration::from_secs(10));
+    retain(&mut world, 1, 1000, &["image".to_owned()], bytes);
+    let leader =
+        world.members[&NodeId(1)].node.leader_of(partition_of_topic("image", cluster_config().partitions));
+    (world, leader.unwrap().0 % 3 + 1)
+}
+
+#[test]
+fn fleet_shares_a_large_message_in_the_log_and_on_the_links() {
+    const DEVICES: u64 = 200;
+    for (bytes, filter) in [(300_000, "image"), (300_000, "+"), (100_000, "image")] {
+        let (mut world, node) = with_image(bytes);
+        (1..=DEVICES)
+            .for_each(|conn| assert!(!world.connect(node, conn, &format!("device-{conn}"), DURABLE)));
+        world.sent_bytes.clear();
+        (1..=DEVICES)
+            .for_each(|conn| subscribe_all(&mut world, node, conn, vec![vec![subscription(filter)]]));
+        world.drain();
+        assert!(world.members[&NodeId(node)].node.retained.is_idle());
+        assert!((1..=DEVICES).all(|conn| world.delivered(node, conn).iter().map(String::len).eq([bytes])));
+        let log = world.members[&NodeId(node)].log.0.lock().unwrap();
+        let logged = log.values().map(|entry| entry.data.len()).sum::<usize>() / bytes;
+        let sent = world.sent_bytes.values().sum::<usize>() / bytes;
+        assert!(logged <= 20 && sent <= 80, "{logged} copies in the log and {sent} on the links");
+    }
+}
+
+#[test]
+fn fleet_that_reads_small_messages_leaves_the_streams_to_others() {
+    const DEVICES: u64 = 600;
+    let (mut world, node) = with_image(1);
+    let stored: Vec<String> = (0..40).map(|number| format!("r/{number}")).collect();
+    retain(&mut world, 1, 1001, &stored, 1000);
+    (1..=DEVICES).for_each(|conn| assert!(!world.connect(node, conn, &format!("device-{conn}"), DURABLE)));
+    (1..=DEVICES).for_each(|conn| subscribe_all(&mut world, node, conn, vec![vec![subscription("r/+")]]));
+    while let Some((from, to, message)) = world.network.pop_front() {
+        world.event(to, Event::Peer(from, message));
+        let bytes: usize = world.members[&NodeId(node)].node.streams.values().map(NodeStream::bytes).sum();
+        assert!(bytes < limits::RETAINED_PAGES_BYTES * 3 / 2, "{bytes} bytes of commands");
+    }
+    let node = &world.members[&NodeId(node)].node;
+    assert!(node.retained.is_idle());
+    let counts = node.groups.values().filter_map(|group| Some(group.machine().partition()?.counts()));
+    assert_eq!(
+        counts.map(|counts| counts.queued_messages).sum::<u64>(),
+        DEVICES * 30,
+        "ten more are in flight"
+    );
+}
+
+#[test]
+fn large_messages_of_exact_filters_each_reach_their_subscription() {
+    let (mut world, node) = with_image(300_000);
+    let stored: Vec<String> = (0..9).map(|number| format!("r/{number}")).collect();
+    retain(&mut world, 1, 1001, &stored, 300_000);
+    world.connect(node, 1, "s", DURABLE);
+    let identified =
+        |(id, topic): (u32, &String)| SubscribeFilter { identifier: Some(id), ..subscription(topic) };
+    subscribe_all(
+        &mut world,
+        node,
+        1,
+        vec![(1..).zip(&stored).map(identified).chain([subscription("+")]).collect()],
+    );
+    world.drain();
+    let delivered = world.events(node, 1).iter().filter_map(|event| match event {
+        ClientEvent::Deliver(one) => {
+            Some((one.identifiers.first().copied(), one.message.as_ref()?.topic.as_str()))
+        }
+        _ => None,
+    });
+    let mut delivered: Vec<_> = delivered.collect();
+    delivered.sort_unstable();
+    let wanted = (1..).map(Some).zip(stored.iter().map(String::as_str));
+    assert_eq!(delivered, [(None, "image")].into_iter().chain(wanted).collect::<Vec<_>>());
+}
+
+#[test]
+fn large_message_precedes_live_ones_unless_one_has_replaced_it() {
+    for (is_replaced, lengths) in [(false, &[300_000, 1][..]), (true, &[1])] {
+        let (mut world, node) = with_image(300_000);
+        let source = partition_of_topic("image", cluster_config().partitions);
+        let client = (0..1000).map(|salt| format!("s{salt}")).find(|client| home(client) == source);
+        world.connect(node, 1, &client.unwrap(), DURABLE);
+        world.late_retained = Some(Vec::new());
+        world.subscribe(node, 1, "image");
+        world.publish(node, 1, 1, "image", source, is_replaced);
+        world.drain();
+        assert!(world.delivered(node, 1).is_empty());
+        world.network.extend(world.late_retained.take().unwrap());
+        world.drain();
+        assert_eq!(world.delivered(node, 1).iter().map(String::len).collect::<Vec<_>>(), lengths);
+        assert!(world.members[&NodeId(node)].node.retained.is_idle());
+    }
 }
 
 #[test]

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 
 use quorate_codec::{QoS, RetainHandling, SubscriptionOptions, Text, TopicFilter};
-use quorate_state::TopicTrie;
+use quorate_state::{MessageRef, TopicTrie};
 
 use super::*;
 
 const PARTITIONS: u32 = 3;
+const PAGE: usize = RETAINED_PAGE_BYTES_MAX;
 
 fn text(text: &str) -> Text {
     Text::parse(text).unwrap()
@@ -43,17 +44,18 @@ fn answer(topics: &BTreeSet<String>, question: &Question) -> RetainedFound {
                 continue;
             }
             let size: u32 = topic.rsplit('/').next().unwrap().parse().unwrap();
-            let alone = question.room.bytes == 0 && messages.is_empty();
-            let full = messages.len() >= question.room.messages as usize;
-            if full || (bytes + size > question.room.bytes && !alone) {
-                return RetainedFound { messages, done: number, after: last };
+            if messages.len() >= question.room.messages as usize || bytes + size > question.room.bytes {
+                let stored = MessageRef { index: LogIndex(1), offset: 0, bytes: size };
+                let large = LargeRetained { topic: TopicName::new(text(&topic)).unwrap(), stored };
+                let large = (size > question.room.bytes).then(|| Box::new(large));
+                return RetainedFound { messages, done: number, after: last, large };
             }
             bytes += size;
             last = Some(TopicName::new(text(&topic)).unwrap());
             messages.push(RetainedMessage { filter: number, body: topic.into(), expiry_s: None });
         }
     }
-    RetainedFound { messages, done: question.filters.len() as u32, after: None }
+    RetainedFound { messages, done: question.filters.len() as u32, after: None, large: None }
 }
 
 /// Everything that is read for these filters, subscribed to one after the other, and how many questions that takes.
@@ -69,8 +71,14 @@ fn read(topics: &BTreeSet<String>, filters: &[&str], asks: Asks) -> (Vec<(String
             next += 1;
             next
         };
-        let questions = reads.next_questions(asks, number, Duration::ZERO);
-        assert!(!questions.is_empty() || reads.is_done(), "nobody would go on");
+        let questions = reads.next_questions(asks, PAGE, number, Duration::ZERO);
+        let large = reads.next_fetch().map(|(_, large)| large.topic.as_str().to_owned());
+        assert!(!questions.is_empty() || large.is_some(), "nobody would go on");
+        assert!(reads.next_fetch().is_none(), "one at a time");
+        if let Some(topic) = large {
+            found.push((reads.fetched().unwrap().filter.as_str().to_owned(), topic));
+            reads.gave();
+        }
         asked += questions.len();
         let mut page: Vec<usize> = Vec::new();
         for question in questions {
@@ -87,9 +95,13 @@ fn read(topics: &BTreeSet<String>, filters: &[&str], asks: Asks) -> (Vec<(String
             found.extend(given);
         }
         assert!(page.len() <= RETAINED_PAGE_MESSAGES_MAX);
-        assert!(page.len() == 1 || page.iter().sum::<usize>() <= RETAINED_PAGE_BYTES_MAX, "{page:?}");
+        assert!(page.iter().sum::<usize>() <= RETAINED_PAGE_BYTES_MAX, "{page:?}");
         if reads.asks_client() {
-            assert!(reads.next_questions(asks, || 0, Duration::ZERO).is_empty(), "the client is awaited");
+            assert!(
+                reads.next_questions(asks, PAGE, || 0, Duration::ZERO).is_empty(),
+                "the client is awaited"
+            );
+            assert!(reads.next_fetch().is_none(), "the client is awaited");
             reads.taken();
         }
     }
@@ -140,16 +152,16 @@ fn late_answer_holds_up_neither_the_others_nor_counts_twice() {
         next += 1;
         next
     };
-    let questions = reads.next_questions(Asks::Together, &mut number, Duration::ZERO);
+    let questions = reads.next_questions(Asks::Together, PAGE, &mut number, Duration::ZERO);
     let done = RetainedFound { done: 1, ..RetainedFound::default() };
     let more = RetainedFound { after: Some(TopicName::new(text("x")).unwrap()), ..RetainedFound::default() };
     reads.answered(GroupId(2), done.clone());
     reads.answered(GroupId(3), more);
     assert!(reads.late_questions(ASK_AGAIN_AFTER / 2).is_empty());
-    assert!(reads.next_questions(Asks::Together, &mut number, Duration::ZERO).is_empty());
+    assert!(reads.next_questions(Asks::Together, PAGE, &mut number, Duration::ZERO).is_empty());
     let again = reads.late_questions(ASK_AGAIN_AFTER);
     assert_eq!(again, questions[..1], "the same question");
-    let on = reads.next_questions(Asks::Together, &mut number, ASK_AGAIN_AFTER);
+    let on = reads.next_questions(Asks::Together, PAGE, &mut number, ASK_AGAIN_AFTER);
     assert_eq!(on.iter().map(|question| question.group).collect::<Vec<_>>(), [GroupId(3)]);
     reads.answered(GroupId(3), done.clone());
     assert!(!reads.is_done());
