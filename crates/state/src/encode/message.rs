@@ -1,0 +1,142 @@
+//! Encoding of a [`Message`], and of the author that a will carries.
+//!
+//! Invariants: a message is the last field of what carries it, so a reference to it needs no length inside. See: docs/formats/entry.md.
+
+use bytes::{BufMut, Bytes, BytesMut};
+use quorate_codec::{QoS, Text};
+
+use super::{flag_and_voucher, issuer, put_flag_and_voucher, put_issuer};
+use crate::command::{Identity, Message, WillAuthor};
+use crate::wire::{DecodeError, Reader, put_count, put_text, qos_bits, qos_of_bits};
+
+const MESSAGE_RETAIN: u8 = 0b0_0100;
+const MESSAGE_EXPIRY: u8 = 0b0_1000;
+const MESSAGE_PUBLISHER: u8 = 0b1_0000;
+const MESSAGE_AUTHOR: u8 = 0b10_0000;
+
+impl Message {
+    /// Writes the message; its length is not written.
+    pub fn encode(&self, out: &mut BytesMut) {
+        self.encode_by(None, out);
+    }
+
+    /// Writes the message, and for a will the client identifier and principal of its author.
+    pub(super) fn encode_by(&self, author: Option<(&Text, &Identity)>, out: &mut BytesMut) {
+        let mut flags = qos_bits(self.qos);
+        flags |= if author.is_some() { MESSAGE_AUTHOR } else { 0 };
+        flags |= if self.retain { MESSAGE_RETAIN } else { 0 };
+        flags |= if self.expiry_s.is_some() { MESSAGE_EXPIRY } else { 0 };
+        flags |= if self.publisher != 0 { MESSAGE_PUBLISHER } else { 0 };
+        out.put_u8(flags);
+        if let Some((client_id, principal)) = author {
+            out.put_u8(put_flag_and_voucher(false, principal.voucher));
+            put_text(out, client_id.as_str());
+            put_text(out, principal.name.as_str());
+            put_issuer(out, principal);
+        }
+        if let Some(expiry_s) = self.expiry_s {
+            out.put_u32_le(expiry_s);
+        }
+        if self.publisher != 0 {
+            out.put_u64_le(self.publisher);
+        }
+        put_text(out, self.topic.as_str());
+        put_count(out, self.properties.len());
+        out.put_slice(&self.properties);
+        out.put_slice(&self.payload);
+    }
+
+    /// Length of what [`Self::encode`] writes.
+    #[must_use]
+    pub fn encoded_len(&self) -> usize {
+        let expiry = if self.expiry_s.is_some() { 4 } else { 0 };
+        let publisher = if self.publisher == 0 { 0 } else { 8 };
+        7 + expiry + publisher + self.topic.as_str().len() + self.properties.len() + self.payload.len()
+    }
+
+    /// Reads a message that fills `data`: the part of an entry that a `MessageRef` points to. Topic, properties and
+    /// payload share the storage of `data`.
+    ///
+    /// # Errors
+    /// When the bytes are not a message.
+    pub fn decode(data: &Bytes) -> Result<Self, DecodeError> {
+        Self::read(Reader::new(data))
+    }
+
+    /// Reads a message that fills the window.
+    pub(super) fn read(mut reader: Reader<'_>) -> Result<Self, DecodeError> {
+        let at = reader.at();
+        let flags = reader.u8()?;
+        let qos = message_qos(flags).ok_or(DecodeError::Tag { tag: flags, at })?;
+        skip_author(&mut reader, flags)?;
+        let expiry_s = if flags & MESSAGE_EXPIRY != 0 { Some(reader.u32()?) } else { None };
+        let publisher = if flags & MESSAGE_PUBLISHER != 0 { reader.u64()? } else { 0 };
+        let topic = reader.topic_name()?;
+        let properties = reader.length()?;
+        let properties = reader.shared(properties)?;
+        let payload = reader.shared(reader.remaining())?;
+        Ok(Self { topic, qos, retain: flags & MESSAGE_RETAIN != 0, expiry_s, publisher, properties, payload })
+    }
+}
+
+fn message_qos(flags: u8) -> Option<QoS> {
+    qos_of_bits(flags & 0b11).filter(|_| flags >> 6 == 0)
+}
+
+impl WillAuthor {
+    /// The author of the will in `data`, which [`Message::decode`] reads. A will left below level 3 has none, and passes for an
+    /// anonymous client's.
+    ///
+    /// # Errors
+    /// When the bytes are not a message.
+    pub fn decode(data: &Bytes) -> Result<Self, DecodeError> {
+        let mut reader = Reader::new(data);
+        if reader.u8()? & MESSAGE_AUTHOR == 0 { Ok(Self::default()) } else { Self::read(&mut reader) }
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let (_, voucher, _) = flag_and_voucher(reader)?;
+        let (client_id, name) = (reader.text()?, reader.text()?);
+        Ok(Self { client_id, principal: Identity { name, voucher, issuer: issuer(reader, voucher)? } })
+    }
+}
+
+fn skip_author(reader: &mut Reader<'_>, flags: u8) -> Result<(), DecodeError> {
+    if flags & MESSAGE_AUTHOR != 0 {
+        WillAuthor::read(reader)?;
+    }
+    Ok(())
+}
+
+/// A message as apply needs it: nothing is copied or counted.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct MessageView<'a> {
+    pub(crate) topic: &'a str,
+    pub(crate) qos: QoS,
+    pub(crate) retain: bool,
+    pub(crate) expiry_s: Option<u32>,
+    pub(crate) publisher: u64,
+    pub(crate) payload_is_empty: bool,
+    /// Where the message is in the entry.
+    pub(crate) offset: usize,
+    pub(crate) bytes: usize,
+}
+
+impl<'a> MessageView<'a> {
+    /// Reads a message that fills the window.
+    pub(super) fn read(mut reader: Reader<'a>) -> Result<Self, DecodeError> {
+        let offset = reader.at();
+        let bytes = reader.remaining();
+        let flags = reader.u8()?;
+        let qos = message_qos(flags).ok_or(DecodeError::Tag { tag: flags, at: offset })?;
+        skip_author(&mut reader, flags)?;
+        let expiry_s = if flags & MESSAGE_EXPIRY != 0 { Some(reader.u32()?) } else { None };
+        let publisher = if flags & MESSAGE_PUBLISHER != 0 { reader.u64()? } else { 0 };
+        let topic = reader.str()?;
+        let properties = reader.length()?;
+        reader.bytes(properties)?;
+        let retain = flags & MESSAGE_RETAIN != 0;
+        let payload_is_empty = reader.is_empty();
+        Ok(Self { topic, qos, retain, expiry_s, publisher, payload_is_empty, offset, bytes })
+    }
+}
