@@ -192,6 +192,8 @@ pub struct Client {
     deferred: Option<Box<Event>>,
     /// The node has more retained messages and waits for a word.
     retained_given: bool,
+    /// The node waits to hear that the partition's messages are written.
+    deliveries_paused: bool,
     /// When to look again whether what waits may go on.
     retry_at: Deadline,
     /// Until when the client is not read, because it has published while memory is short.
@@ -259,6 +261,7 @@ impl Client {
             needed_told: RequestNumber::default(),
             deferred: None,
             retained_given: false,
+            deliveries_paused: false,
             retry_at: Deadline::NEVER,
             rests_until: Deadline::NEVER,
             left_until: Deadline::NEVER,
@@ -394,14 +397,18 @@ impl Client {
     #[must_use]
     pub fn has_work(&self) -> bool {
         let waits = |event: &Event| matches!(event, Event::Unsubscribe(_)) && self.unsubscribe_waits();
-        self.deferred.as_deref().is_some_and(|event| !waits(event))
+        let has_event = self.deferred.as_deref().is_some_and(|event| !waits(event))
             && self.subscribing.waits_until().is_none()
-            && self.left_until == Deadline::NEVER
+            && self.left_until == Deadline::NEVER;
+        has_event || self.is_drained()
     }
 
     /// When to call [`Client::handle_timeout`] at the latest.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Duration> {
+        if self.is_drained() {
+            return Some(Duration::ZERO);
+        }
         let keep_alive = self.connection.poll_timeout();
         let marks = self.subscribing.waits_until();
         let live = self.outgoing.deferred_until();
@@ -515,7 +522,7 @@ impl Client {
     /// dropped.
     #[must_use]
     pub fn wants_direct(&self) -> bool {
-        !self.is_slow() && !self.outgoing.is_half_full(&self.config)
+        !self.is_slow() && !self.outgoing.is_half_full(&self.config) && !self.is_draining()
     }
 
     /// The connection.
@@ -594,6 +601,7 @@ impl Client {
             ClientEvent::Deliver(_)
             | ClientEvent::Received { .. }
             | ClientEvent::Retained { .. }
+            | ClientEvent::DeliveriesPaused
             | ClientEvent::RetainedGiven
             | ClientEvent::RetainedEnqueued(_)
             | ClientEvent::RetainedEnded => self.gate.is_shut || !self.withheld.is_empty(),
@@ -638,6 +646,7 @@ impl Client {
                 self.outgoing.expect_retained(now);
                 self.deliver_retained(qos, identifier, expiry_s, message, out, now);
             }
+            ClientEvent::DeliveriesPaused => self.deliveries_paused = true,
             ClientEvent::RetainedGiven => self.retained_given = true,
             ClientEvent::RetainedEnqueued(count) => self.outgoing.expect_enqueued(count, now),
             ClientEvent::RetainedEnded => self.outgoing.retained_ended(),
@@ -733,6 +742,7 @@ impl Client {
         self.revoke_subscriptions(out);
         self.obey_connection(context, out, now);
         if !self.is_over() {
+            self.report_drained(out);
             self.settle_publishes(context, out, now);
             self.give_system_topics(context, out, now);
             self.pump(out, now);
@@ -807,6 +817,7 @@ impl Client {
         let phase = std::mem::replace(&mut self.phase, Phase::Closed);
         self.publishing.clear();
         self.withheld.clear();
+        self.deliveries_paused = false;
         self.deferred = None;
         let dropped = self.outgoing.clear();
         if dropped > 0 {

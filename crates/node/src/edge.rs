@@ -125,6 +125,8 @@ pub enum ClientRequest {
     },
     /// Answer to `ClientEvent::RetainedGiven`: the client has room for more.
     RetainedTaken,
+    /// Answer to `ClientEvent::DeliveriesPaused`: the connection holds no message of its partition.
+    DeliveriesWritten,
     /// The connection is over; nothing was or will be acknowledged on it from now on.
     Closed {
         /// Session expiry from DISCONNECT.
@@ -155,6 +157,7 @@ impl ClientRequest {
             | Self::Declined { .. }
             | Self::HandedOver(_)
             | Self::RetainedTaken
+            | Self::DeliveriesWritten
             | Self::Closed { .. }
             | Self::SentAway => false,
         }
@@ -182,6 +185,7 @@ impl ClientRequest {
             | ClientRequest::Acknowledged { .. }
             | ClientRequest::HandedOver(_)
             | ClientRequest::RetainedTaken
+            | ClientRequest::DeliveriesWritten
             | ClientRequest::SentAway
             | ClientRequest::Closed { .. } => 0,
         }
@@ -302,6 +306,8 @@ pub enum ClientEvent {
     /// A page of retained messages ends, and there may be more. Answer: `ClientRequest::RetainedTaken`, when they are on
     /// their way to the client.
     RetainedGiven,
+    /// The node is short of room for deliveries. Further ones may wait for `ClientRequest::DeliveriesWritten`.
+    DeliveriesPaused,
     /// So many retained messages are entering the queue of the durable session, and will come as `Deliver`.
     RetainedEnqueued(usize),
     /// No more retained messages come, for any SUBSCRIBE that was answered.

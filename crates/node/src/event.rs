@@ -16,6 +16,8 @@ pub enum Event {
     Tick,
     /// What the wall clock shows; read before each `Tick`, and so often that a clock that is set is noticed.
     WallClock(WallTime),
+    /// Unused bytes that deliveries may take beyond their share; told before each `Tick`.
+    SpareMemory(usize),
     /// A link to a peer is up, both ways. Messages sent before are lost.
     PeerUp(NodeId),
     /// The link is down. Messages still underway are lost, and none of them arrives later.

@@ -175,6 +175,24 @@ pub const LARGE_DELIVERY_BYTES_MIN: usize = 16 * 1024;
 /// A message of this size is sent once for all its deliveries in a frame. A smaller one is cheaper to copy than to look up.
 pub const REPEATED_MESSAGE_BYTES_MIN: usize = 512;
 
+/// Bytes of its session's messages that a connection may hold even if others have used up the node's share: telemetry and commands keep flowing.
+pub const CONNECTION_DELIVERY_BYTES_MIN: usize = 16 * 1024;
+
+/// Bytes that a connection pulls at once while there is room, and that a node awaits from one partition.
+pub const PULL_BYTES_MAX: usize = 256 * 1024;
+
+/// What a delivery counts besides its message, for its place in a mailbox or a queue.
+pub const DELIVERY_MEMORY_BYTES: usize = 128;
+
+/// Connections in one frame that must share a large payload for it not to count. Pulling would give each a copy of its own.
+pub const PAYLOAD_SHARERS_MIN: usize = 8;
+
+/// When a pull without progress is repeated: it may have gone to a former leader.
+pub const PULL_AGAIN_AFTER: Duration = Duration::from_millis(500);
+
+/// Pulls of one node that wait at a leader, 64 bytes each. The node repeats the rest.
+pub const PULLS_WAITING_MAX: usize = 4096;
+
 /// Append messages on their way to one member without an answer: with `ENTRY_BYTES_MAX` each, what a slow member may
 /// have outstanding.
 pub const APPENDS_IN_FLIGHT_MAX: usize = 64;

@@ -132,6 +132,8 @@ pub struct MemoryShares {
     pub uncommitted_bytes_max: u64,
     /// Each kind of traffic in the queue of a link; at least 1.
     pub send_window_bytes: usize,
+    /// Messages of partitions that connections have not written to their sockets.
+    pub deliveries_bytes_max: usize,
 }
 
 impl Default for MemoryShares {
@@ -143,6 +145,7 @@ impl Default for MemoryShares {
             entries_bytes_max: limits::ENTRIES_IN_MEMORY_BYTES_MAX,
             uncommitted_bytes_max: limits::UNCOMMITTED_BYTES_MAX,
             send_window_bytes: limits::SEND_WINDOW_BYTES,
+            deliveries_bytes_max: usize::MAX,
         }
     }
 }
@@ -217,6 +220,10 @@ pub struct Node {
     /// As leader: the deliveries of this pass, batched by receiving node.
     deliveries: BTreeMap<(NodeId, Incarnation, GroupId), DeliveryBatch>,
     pace: deliver::DeliveryPace,
+    /// The memory of deliveries for this node's connections, and those that had no room in it.
+    allowance: deliver::Allowance,
+    /// As leader: the deliveries that nodes have asked for again.
+    pulls: deliver::WaitingPulls,
     /// The groups that this node led at the end of the last pass.
     leads: BTreeSet<GroupId>,
     /// When placement was last checked.
@@ -263,6 +270,7 @@ impl Node {
         now: Duration,
     ) -> Result<Node, StartError> {
         let mut node = Node {
+            allowance: deliver::Allowance::new(config.memory.deliveries_bytes_max),
             windows: SendWindows::new(config.record.id, config.memory.send_window_bytes),
             id: config.record.id,
             incarnation: config.record.incarnation,
@@ -299,6 +307,7 @@ impl Node {
             wills_due: false,
             deliveries: BTreeMap::new(),
             pace: deliver::DeliveryPace::default(),
+            pulls: deliver::WaitingPulls::default(),
             leads: BTreeSet::new(),
             placed_at: now,
             wall_clock: WallClock::default(),
@@ -336,6 +345,7 @@ impl Node {
         self.beat.note(&event, now);
         match event {
             Event::Tick => self.tick(now),
+            Event::SpareMemory(bytes) => self.allowance.set_spare(bytes),
             Event::WallClock(wall) => self.wall_clock_read(wall),
             Event::PeerUp(peer) => self.peer_up(peer),
             Event::PeerDown(peer) => self.peer_down(peer, now),
@@ -485,6 +495,7 @@ impl Node {
         self.tick_route_sweep();
         self.tick_lease(heartbeat != Heartbeat::None, beat_period, now);
         self.tick_retained(now);
+        self.tick_pulls(now);
         self.tick_bounds(now);
         self.tick_releases();
         self.tick_flows();

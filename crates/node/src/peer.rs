@@ -93,6 +93,8 @@ pub enum PeerMessage {
         /// First missing.
         from: DeliverySeq,
     },
+    /// Send these deliveries again: their node had no room for them. Not before level 3.
+    Pull(Incarnation, Pull),
     /// Close the connection, of that incarnation, and confirm.
     CloseConn {
         /// Incarnation.
@@ -279,6 +281,21 @@ pub enum PeerMessage {
     },
 }
 
+/// Consecutive deliveries of one connection.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Pull {
+    /// Partition.
+    pub group: GroupId,
+    /// Session.
+    pub session: SessionId,
+    /// The connection, by which deliveries are numbered.
+    pub conn: ConnId,
+    /// The first.
+    pub from: DeliverySeq,
+    /// How many.
+    pub count: u32,
+}
+
 /// A filter whose retained messages are wanted.
 #[derive(Clone, PartialEq, Debug)]
 pub struct RetainedWish {
@@ -409,6 +426,15 @@ impl PeerMessage {
                 out.put_u32_le(group.0);
                 out.put_u64_le(session.0);
                 out.put_u64_le(from.0);
+            }
+            PeerMessage::Pull(incarnation, Pull { group, session, conn, from, count }) => {
+                out.put_u8(38);
+                out.put_u64_le(incarnation.0);
+                out.put_u32_le(group.0);
+                out.put_u64_le(session.0);
+                out.put_u64_le(conn.0);
+                out.put_u64_le(from.0);
+                out.put_u32_le(*count);
             }
             PeerMessage::CloseConn { incarnation, conn, reason } => {
                 out.put_u8(7);
@@ -634,6 +660,16 @@ impl PeerMessage {
                 session: SessionId(reader.u64("session")?),
                 from: DeliverySeq(reader.u64("delivery")?),
             },
+            38 => PeerMessage::Pull(
+                Incarnation(reader.u64("incarnation")?),
+                Pull {
+                    group: GroupId(reader.u32("group")?),
+                    session: SessionId(reader.u64("session")?),
+                    conn: ConnId(reader.u64("connection")?),
+                    from: DeliverySeq(reader.u64("delivery")?),
+                    count: reader.u32("delivery count")?,
+                },
+            ),
             7 => PeerMessage::CloseConn {
                 incarnation: Incarnation(reader.u64("incarnation")?),
                 conn: ConnId(reader.u64("connection")?),

@@ -13,7 +13,7 @@ use quorate_node::action::PeerAddress;
 use quorate_node::consensus::time::ToldTime;
 use quorate_node::edge::{DirectMessage, SessionDelivery};
 use quorate_node::peer::{
-    LargeRetained, PeerMessage, RetainedFound, RetainedMessage, RetainedRoom, RetainedWish,
+    LargeRetained, PeerMessage, Pull, RetainedFound, RetainedMessage, RetainedRoom, RetainedWish,
 };
 use quorate_node::pending_retain::Lull;
 use quorate_node::routing::Draw;
@@ -227,6 +227,16 @@ fn frames_of_level_3() -> Vec<PeerMessage> {
         PeerMessage::OutboxFlush { group: GroupId(3), to: GroupId(4), query: 11 },
         PeerMessage::Flushed { query: 11, lull: None },
         PeerMessage::Flushed { query: 11, lull: Some(Lull { incarnation: Incarnation(2), routed: 5 }) },
+        PeerMessage::Pull(
+            Incarnation(2),
+            Pull {
+                group: GroupId(3),
+                session: SessionId(4),
+                conn: ConnId(5),
+                from: DeliverySeq(6),
+                count: 7,
+            },
+        ),
     ]
 }
 

@@ -119,6 +119,9 @@ pub const CLIENT_READ_BYTES: usize = 64 * 1024;
 /// Bytes that wait to be written to a client before the connection stops handling what comes in.
 pub const CLIENT_OUTPUT_BYTES_MAX: usize = 256 * 1024;
 
+/// Bytes of direct deliveries that a connection copies into its output even without spare memory: one TLS record.
+pub const CLIENT_OUTPUT_BYTES_MIN: usize = 16 * 1024;
+
 /// Bytes that a client connection moves before it gives way to the others of its thread: one full read.
 pub const CLIENT_TURN_BYTES: usize = CLIENT_READ_BYTES;
 
@@ -678,6 +681,9 @@ pub const MEMORY_FULL_PERCENT: u64 = 90;
 
 /// So many percent less, and each of them ends.
 pub const MEMORY_MARGIN_PERCENT: u64 = 5;
+
+/// Memory below this share of the budget is spare. It is well below the first threshold, because a growing buffer takes up to twice its content.
+pub const MEMORY_SPARE_PERCENT: u64 = 50;
 
 /// Bytes of the reason in `damaged.json`; the rest of a longer one is cut. The log of the process has all of it.
 pub const DAMAGED_REASON_BYTES_MAX: usize = 1024;

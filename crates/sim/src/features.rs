@@ -252,6 +252,15 @@ pub fn family_routes_max(seed: u64) -> usize {
     }
 }
 
+/// A node's memory for deliveries. In two of seven starts it is so small that its connections pull.
+pub fn deliveries_bytes_max(seed: u64) -> usize {
+    match seed % 7 {
+        0 => 512,
+        1 => 4096,
+        _ => usize::MAX,
+    }
+}
+
 /// A node's send windows. In two of five starts they are so small that a few messages close them.
 pub fn send_window_bytes(seed: u64) -> usize {
     match seed % 5 {

@@ -138,6 +138,9 @@ pub const EARLY_ROUTES_LEVEL: u32 = 3;
 /// From this level on, a delivery may refer to the message of an earlier one in its frame.
 pub const REPEATED_MESSAGES_LEVEL: u32 = 3;
 
+/// From this level on, a node can ask for some of a session's deliveries again.
+pub const PULLED_DELIVERIES_LEVEL: u32 = 3;
+
 /// What is fixed when a cluster is bootstrapped.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClusterConfig {

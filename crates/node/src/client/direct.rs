@@ -23,7 +23,7 @@ use super::limits::OUTPUT_BYTES_MAX;
 use super::queued::Queued;
 use super::{Client, ClientConfig, positions};
 use crate::durable::Durable;
-use crate::edge::{ClientOutput, DirectDelivery, DirectMessage, SessionDelivery};
+use crate::edge::{ClientOutput, ClientRequest, DirectDelivery, DirectMessage, SessionDelivery};
 
 /// What waits to be sent, and what a transient session has inflight.
 #[derive(Debug, Default)]
@@ -188,6 +188,23 @@ impl Client {
             self.send_session(delivery, out);
         } else {
             self.outgoing.waiting.push_back(delivery);
+        }
+    }
+
+    /// Whether the partition's next messages wait only for the output to empty. Direct ones must not refill it.
+    pub(super) fn is_draining(&self) -> bool {
+        self.deliveries_paused && self.outgoing.waiting.is_empty()
+    }
+
+    pub(super) fn is_drained(&self) -> bool {
+        self.is_draining() && self.connection.output_bytes() == 0
+    }
+
+    /// See: docs/decisions/0095-slow-connections-pull.md.
+    pub(super) fn report_drained(&mut self, out: &mut ClientOutput) {
+        if self.is_drained() {
+            self.deliveries_paused = false;
+            out.requests.push(ClientRequest::DeliveriesWritten);
         }
     }
 

@@ -43,7 +43,7 @@ impl Beat {
 
     /// A peer's message that is more than a heartbeat is answered at once, or leads to a write, which is an event of its own.
     pub(super) fn note(&mut self, event: &Event, now: Duration) {
-        if !matches!(event, Event::Tick | Event::WallClock(_) | Event::Peer(..)) {
+        if !matches!(event, Event::Tick | Event::WallClock(_) | Event::SpareMemory(_) | Event::Peer(..)) {
             self.stir(now);
         }
     }

@@ -163,6 +163,7 @@ impl Node {
                     self.push(group, &command, Op::Receive(conn, packet_ids));
                 }
             }
+            ClientRequest::DeliveriesWritten => self.allowance.written(conn),
             ClientRequest::RetainedTaken => self.retained_taken(conn, now),
             ClientRequest::Closed { expiry, normal } => {
                 self.closed(conn, expiry, if normal { End::Normal } else { End::Lost });
@@ -275,6 +276,7 @@ impl Node {
             receive_max,
             inflight: 0,
             largest_bytes: 0,
+            pushed_bytes: 0,
             acknowledged_at: Duration::ZERO,
             acknowledged_in_a_row: 0,
             reports_at_once: is_flow || positions,
@@ -344,7 +346,7 @@ impl Node {
             }
             Op::Acknowledge(conn, count) => {
                 if let Some(connection) = self.connections.all.get_mut(&conn) {
-                    connection.inflight = connection.inflight.saturating_sub(count);
+                    self.allowance.release(connection.note_ended(count));
                 }
                 if reply == Some(Reply::Fenced) {
                     self.lost_session(conn);
@@ -440,7 +442,8 @@ impl Node {
     }
 
     fn refuse(&mut self, conn: ConnId, reason: ReasonCode) {
-        if self.connections.all.remove(&conn).is_some() {
+        if let Some(connection) = self.connections.all.remove(&conn) {
+            self.allowance.closed(conn, connection.pushed_bytes);
             self.client(conn, ClientEvent::Refused(reason));
         }
     }
@@ -536,6 +539,9 @@ impl Node {
         for delivery in early {
             self.client(conn, ClientEvent::Deliver(delivery));
         }
+        if self.allowance.is_pulling(conn) {
+            self.client(conn, ClientEvent::DeliveriesPaused);
+        }
         if !seeds.is_empty() {
             // As if the worker had subscribed again. It never does, so nobody takes the answer for a SUBACK.
             self.subscribe(conn, PacketId::new(1).expect("1 is not 0"), seeds);
@@ -562,6 +568,7 @@ impl Node {
             self.client(conn, ClientEvent::Ended);
         }
         self.leave_local_routes(conn, connection.client, connection.filters.take_all());
+        self.allowance.closed(conn, connection.pushed_bytes);
         self.retained.connection_closed(conn);
         self.connections.subscribes.connection_closed(conn);
         if let Some(pending) = &connection.pending {

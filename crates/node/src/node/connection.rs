@@ -28,7 +28,7 @@ use super::shares::Joining;
 use super::subscribes::Subscribes;
 use crate::durable::Durable;
 use crate::edge::{Lineage, SessionDelivery};
-use crate::limits::{PREFETCH_AFTER, PREFETCH_PAUSE_MAX, WINDOW_PER_GATHERED};
+use crate::limits::{DELIVERY_MEMORY_BYTES, PREFETCH_AFTER, PREFETCH_PAUSE_MAX, WINDOW_PER_GATHERED};
 
 /// What a connection got from its home partition.
 #[derive(Clone, Debug)]
@@ -84,7 +84,9 @@ pub(super) struct Connection {
     /// Deliveries whose acknowledgements its partition is not known to have applied.
     pub(super) inflight: usize,
     /// Bytes of the largest delivery since there was none in flight.
-    pub(super) largest_bytes: usize,
+    pub(super) largest_bytes: u32,
+    /// What its unacknowledged deliveries take of the node's `Allowance`.
+    pub(super) pushed_bytes: u32,
     /// When the client last acknowledged, and how often it has done so without a pause.
     pub(super) acknowledged_at: Duration,
     pub(super) acknowledged_in_a_row: u8,
@@ -103,8 +105,18 @@ const _: () = assert!(size_of::<Connection>() <= 128, "the allocator's next clas
 impl Connection {
     /// A message of its partition goes to the client.
     pub(super) fn note_delivery(&mut self, bytes: usize) {
+        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
         self.largest_bytes = if self.inflight == 0 { bytes } else { self.largest_bytes.max(bytes) };
         self.inflight += 1;
+    }
+
+    /// The partition has ended so many deliveries. Returns the pushed bytes that are certainly gone.
+    pub(super) fn note_ended(&mut self, count: usize) -> u32 {
+        self.inflight = self.inflight.saturating_sub(count);
+        let left_max = self.inflight.saturating_mul(self.largest_bytes as usize + DELIVERY_MEMORY_BYTES);
+        let gone = self.pushed_bytes.saturating_sub(u32::try_from(left_max).unwrap_or(u32::MAX));
+        self.pushed_bytes -= gone;
+        gone
     }
 
     /// Whether its window is so far from full, in messages and in bytes, that no message waits for an acknowledgement.
@@ -112,7 +124,7 @@ impl Connection {
         let needed = self.inflight * WINDOW_PER_GATHERED;
         !self.reports_at_once
             && needed <= usize::from(self.receive_max)
-            && needed.saturating_mul(self.largest_bytes) as u64 <= INFLIGHT_BYTES_MAX
+            && (needed as u64).saturating_mul(self.largest_bytes.into()) <= INFLIGHT_BYTES_MAX
     }
 
     /// The client has acknowledged something.

@@ -1,36 +1,35 @@
 //! Messages of durable sessions on their way from the partition's leader to the connection that holds the session.
 //!
-//! Owns: whether a delivery leaves or waits, and on the receiving side the check that nothing is missing and nothing comes twice.
-//! Does not: assign packet identifiers; the partition did.
+//! Owns: whether a delivery leaves or waits.
+//! Does not: assign packet identifiers; the partition did. For the other end, see `receive`.
 //! Invariants: a connection sees its deliveries, and no one else's, without gap and each once, whatever leaders and
 //! links do; one that has lost its session hears of it, however long its node was cut off.
 //! Spec: contract D5, D7, D15.
 
+mod allowance;
 mod batch;
 mod pace;
-
-use core::time::Duration;
+mod pulls;
+mod receive;
 
 use quorate_codec::ReasonCode;
-use quorate_connection::Deadline;
 use quorate_state::control::REPEATED_MESSAGES_LEVEL;
 use quorate_state::effect::Deliver;
 use quorate_state::partition::Partition;
 use quorate_state::site::Origin;
-use quorate_state::{ConnId, DeliverySeq, GroupId, Incarnation, Message, NodeId, Owner, SessionId};
+use quorate_state::{DeliverySeq, GroupId, Incarnation, Message, NodeId, Owner, SessionId};
 
 use super::Node;
 use crate::action::{Action, Note};
-use crate::edge::{ClientEvent, SessionDelivery};
+use crate::edge::SessionDelivery;
 use crate::limits::{LARGE_DELIVERY_BYTES_MIN, REPEATED_MESSAGE_BYTES_MIN};
 use crate::peer::PeerMessage;
 use crate::send_windows::{Channel, Traffic};
+pub(super) use allowance::Allowance;
 pub(super) use batch::DeliveryBatch;
 pub(super) use pace::DeliveryPace;
 use pace::Line;
-
-/// How often a connection reports a gap.
-const RESYNC_EVERY: Duration = Duration::from_millis(100);
+pub(super) use pulls::WaitingPulls;
 
 /// Deliveries of a postponed session that are taken from the partition at a time.
 const RESUMED_AT_ONCE: usize = 64;
@@ -134,6 +133,7 @@ impl Node {
     /// Goes on with postponed sessions, in turn, as far as the send windows, the reads of one pass and the step of one turn reach.
     pub(super) fn resume_deliveries(&mut self) {
         self.pace.begin_pass();
+        self.answer_pulls();
         while let Some((line, (group, session), from)) = self.pace.next() {
             // Even behind a closed window, a line moves as long as its sessions want messages that are batched already.
             let first = self.read_led(group, |partition| partition.inflight_of_session(session, from).next());
@@ -179,44 +179,6 @@ impl Node {
                     node,
                     PeerMessage::Deliver { group, incarnation, items: batch.items, repeats: batch.repeats },
                 );
-            }
-        }
-    }
-
-    /// Deliveries for connections of this node.
-    pub(super) fn deliver_here(
-        &mut self,
-        from: NodeId,
-        group: GroupId,
-        incarnation: Incarnation,
-        items: Vec<(ConnId, SessionId, SessionDelivery)>,
-    ) {
-        // A leader may not have heard yet that this node has started anew: its connection 5 is not the present one.
-        if incarnation != self.incarnation {
-            return;
-        }
-        let now = self.now;
-        for (conn, session, mut delivery) in items {
-            let Some(connection) = self.connections.all.get_mut(&conn) else { continue };
-            if connection.closing || delivery.seq < connection.next_delivery {
-                continue;
-            }
-            if delivery.seq > connection.next_delivery {
-                if !connection.resync_again_at.has_come(now) {
-                    continue;
-                }
-                connection.resync_again_at = Deadline::at(now + RESYNC_EVERY);
-                let resync = PeerMessage::Resync { group, session, from: connection.next_delivery };
-                self.send(from, resync);
-                continue;
-            }
-            connection.next_delivery = DeliverySeq(delivery.seq.0 + 1);
-            connection.note_delivery(delivery.message.as_ref().map_or(0, Message::encoded_len));
-            delivery.leaves_room = connection.may_gather_acknowledgements();
-            if connection.open {
-                self.client(conn, ClientEvent::Deliver(delivery));
-            } else {
-                connection.early.push(delivery);
             }
         }
     }

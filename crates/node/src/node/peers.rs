@@ -36,6 +36,7 @@ impl Node {
             PeerMessage::Resync { group, session, from: seq } => {
                 self.resync_session(from, group, session, seq)
             }
+            PeerMessage::Pull(incarnation, pull) => self.pull_asked(from, incarnation, pull),
             PeerMessage::CloseConn { incarnation, conn, reason } => {
                 self.close_for_peer(from, incarnation, conn, reason);
             }

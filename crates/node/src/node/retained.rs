@@ -233,7 +233,7 @@ impl Node {
     fn retained_room(&self) -> Room {
         let memory = &self.config.memory;
         Room {
-            group_bytes: RETAINED_PAGE_BYTES_MAX.min(memory.send_window_bytes),
+            group_bytes: RETAINED_PAGE_BYTES_MAX.min(memory.send_window_bytes.div_ceil(4)),
             total_bytes: memory.streams_bytes_max / 2,
         }
     }

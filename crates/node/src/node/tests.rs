@@ -35,6 +35,7 @@ mod membership;
 mod once;
 mod overwrite;
 mod pace;
+mod pulls;
 mod quiet;
 mod refused;
 mod replay;

@@ -112,6 +112,7 @@ impl Node {
             || self.retained_bounds.has_ready()
             || self.retained.has_work(&self.windows)
             || self.pace.has_work()
+            || self.pulls_can_move()
             || self.site_has_work()
     }
 
@@ -129,6 +130,7 @@ impl Node {
         }
         self.resume_deliveries();
         self.flush_deliveries();
+        self.send_pulls(now);
         if std::mem::take(&mut self.wills_due) {
             self.route_wills(now);
         }

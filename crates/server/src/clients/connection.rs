@@ -420,7 +420,12 @@ impl ConnectionTask {
 
     /// Something can be done without waiting.
     fn has_work(&mut self) -> bool {
-        self.client.has_work() || (!self.waiting.is_empty() && takes_direct(&mut self.client))
+        self.client.has_work()
+            || (!self.waiting.is_empty() && takes_direct(&self.client, self.direct_output_bytes()))
+    }
+
+    fn direct_output_bytes(&self) -> usize {
+        self.shared.resources.memory.output_bytes(self.shared.metrics.connections())
     }
 
     fn handle_event(&mut self, event: ClientEvent) {
@@ -536,6 +541,7 @@ impl ConnectionTask {
                             metrics.deliveries_session.add(1);
                             patience.note_delivery(delivery);
                         }
+                        ClientEvent::DeliveriesPaused => metrics.delivery_pauses.add(1),
                         ClientEvent::Retained { .. } => metrics.deliveries_retained.add(1),
                         ClientEvent::PublishApplied { number, .. } => {
                             metrics.publishes_applied.add(1);
@@ -573,12 +579,14 @@ impl ConnectionTask {
         if self.waiting.is_empty() {
             return;
         }
+        let output_bytes_max = self.direct_output_bytes();
         let (client, out, waiting) = (&mut self.client, self.out.get(), &mut self.waiting);
         let (mailbox, trace) = (&self.mailbox, &mut self.trace);
         self.shared.with_context(|context, now| {
             let before = waiting.len();
             let next = |client: &mut Client| {
-                let delivery = takes_direct(client).then(|| waiting.pop_front()).flatten()?;
+                let delivery =
+                    takes_direct(client, output_bytes_max).then(|| waiting.pop_front()).flatten()?;
                 if let Some(trace) = trace {
                     trace.direct(&delivery.message.message, delivery.qos, now);
                 }
@@ -851,8 +859,8 @@ fn next_output(client: &mut Client) -> (&mut BytesMut, usize) {
 }
 
 /// Whether direct deliveries are taken out of the mailbox now.
-fn takes_direct(client: &mut Client) -> bool {
-    client.output_bytes() < CLIENT_OUTPUT_BYTES_MAX && client.wants_direct()
+fn takes_direct(client: &Client, output_bytes_max: usize) -> bool {
+    client.output_bytes() < output_bytes_max && client.wants_direct()
 }
 
 #[cfg(test)]

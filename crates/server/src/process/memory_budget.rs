@@ -95,6 +95,7 @@ impl MemoryBudget {
             entries_bytes_max: self.part_in_memory(256, MIB / 4, most.entries_bytes_max),
             uncommitted_bytes_max: self.part(64, 2 * MIB, most.uncommitted_bytes_max),
             send_window_bytes: self.part_in_memory(256, MIB, most.send_window_bytes),
+            deliveries_bytes_max: self.part_in_memory(20, 12 * MIB, usize::MAX),
         }
     }
 }
@@ -113,6 +114,7 @@ mod tests {
             budget.raft_outgoing_bytes(u32::MAX) * 2,
             budget.peer_inbox_bytes(),
             node.streams_bytes_max,
+            node.deliveries_bytes_max,
             node.entries_bytes_max * 17,
         ];
         budget.body_cache_bytes(64 * MIB) + parts.map(|part| u64::try_from(part).unwrap()).iter().sum::<u64>()

@@ -116,6 +116,7 @@ impl Wiring {
 
     pub fn worker(&self) -> WorkerContext {
         WorkerContext {
+            resources: self.resources.clone(),
             site_links: self.site_links.clone(),
             access: self.access.clone(),
             clock: self.clock,

@@ -16,8 +16,8 @@ use std::time::Duration;
 use quorate_node::client::Pressure;
 
 use crate::limits::{
-    MEMORY_FULL_PERCENT, MEMORY_GROWTH_BYTES_PER_MS, MEMORY_HIGH_PERCENT, MEMORY_LOOK_EVERY,
-    MEMORY_LOOK_SELDOM, MEMORY_MARGIN_PERCENT,
+    CLIENT_OUTPUT_BYTES_MAX, CLIENT_OUTPUT_BYTES_MIN, MEMORY_FULL_PERCENT, MEMORY_GROWTH_BYTES_PER_MS,
+    MEMORY_HIGH_PERCENT, MEMORY_LOOK_EVERY, MEMORY_LOOK_SELDOM, MEMORY_MARGIN_PERCENT, MEMORY_SPARE_PERCENT,
 };
 
 /// The figures of the last look.
@@ -62,6 +62,18 @@ impl Memory {
     /// Bytes that it took at the last look.
     pub fn used_bytes(&self) -> u64 {
         self.used_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Bytes that a buffer may take beyond its share.
+    pub fn spare_bytes(&self) -> usize {
+        let spare = (self.budget_bytes / 100 * MEMORY_SPARE_PERCENT).saturating_sub(self.used_bytes());
+        usize::try_from(spare).ok().filter(|_| self.budget_bytes > 0).unwrap_or(usize::MAX)
+    }
+
+    /// Bytes of direct deliveries that each of so many connections may copy into its output. In their mailboxes, they share one copy.
+    pub fn output_bytes(&self, connections: u64) -> usize {
+        let connections = usize::try_from(connections.max(1)).unwrap_or(usize::MAX);
+        (self.spare_bytes() / connections).clamp(CLIENT_OUTPUT_BYTES_MIN, CLIENT_OUTPUT_BYTES_MAX)
     }
 
     /// How long memory cannot become short.
@@ -171,6 +183,20 @@ fn kilobytes(file: &Path, key: &str) -> Option<u64> {
 mod tests {
     use super::*;
     use crate::testing::TestFolder;
+
+    #[test]
+    fn connections_divide_the_spare_memory() {
+        for (budget_mb, used_mb, connections, expected) in [
+            (Some(300), 50, 2000, 50_000),
+            (Some(300), 50, 0, CLIENT_OUTPUT_BYTES_MAX),
+            (Some(300), 200, 1, CLIENT_OUTPUT_BYTES_MIN),
+            (None, 200, 2000, CLIENT_OUTPUT_BYTES_MAX),
+        ] {
+            let memory = Memory::new(budget_mb.map(|mb| mb * 1_000_000));
+            memory.note(used_mb * 1_000_000);
+            assert_eq!(memory.output_bytes(connections), expected);
+        }
+    }
 
     #[test]
     fn memory_is_looked_at_more_often_the_less_is_left() {

@@ -163,6 +163,8 @@ pub struct Metrics {
     pub deliveries_direct: Counter,
     /// Retained messages handed to connections.
     pub deliveries_retained: Counter,
+    /// Times that deliveries waited until a connection had written its earlier ones.
+    pub delivery_pauses: Counter,
     /// Direct messages forwarded to other nodes.
     pub forwards_out: Counter,
     /// Direct messages that came from other nodes.
@@ -443,7 +445,7 @@ impl Metrics {
         text.by(&catalog::CERTIFICATE_RELOADS, reloads.map(|(result, c)| (result, c.value())));
     }
 
-    fn counters(&self) -> [(Metric, &Counter); 36] {
+    fn counters(&self) -> [(Metric, &Counter); 37] {
         [
             (catalog::CONNECTIONS_ACCEPTED, &self.connections_accepted),
             (catalog::CONNECTIONS_CLOSED, &self.connections_closed),
@@ -458,6 +460,7 @@ impl Metrics {
             (catalog::PUBLISH_BYTES_OUT, &self.publish_bytes_out),
             (catalog::PUBLISHES_DURABLE, &self.publishes_durable),
             (catalog::PUBLISHES_APPLIED, &self.publishes_applied),
+            (catalog::DELIVERY_PAUSES, &self.delivery_pauses),
             (catalog::ACKNOWLEDGEMENTS, &self.acknowledgements),
             (catalog::FORWARDS_OUT, &self.forwards_out),
             (catalog::FORWARDS_IN, &self.forwards_in),

@@ -39,6 +39,7 @@ use crate::process::scheduler;
 use crate::status::diagnostics::Diagnostics;
 use crate::status::events::NodeEvent;
 use crate::status::metrics::Metrics;
+use crate::status::resources::Resources;
 use crate::worker::client_settings::ClientSettings;
 use crate::worker::drain::Drain;
 use crate::worker::gathering::Gathering;
@@ -60,6 +61,8 @@ pub struct WorkerContext {
     pub site_links: Arc<SiteLinks>,
     /// Counters.
     pub metrics: Arc<Metrics>,
+    /// Free memory and disk space.
+    pub resources: Arc<Resources>,
     /// The worker's sign of life.
     pub heartbeat: Arc<Heartbeat>,
     /// Routes and mailboxes.
@@ -247,6 +250,7 @@ impl Worker {
                 | ClientRequest::Received { .. }
                 | ClientRequest::HandedOver(_)
                 | ClientRequest::RetainedTaken
+                | ClientRequest::DeliveriesWritten
                 | ClientRequest::SentAway
                 | ClientRequest::Closed { .. } => (),
             }
@@ -262,6 +266,7 @@ impl Worker {
         self.gathers_notices =
             std::mem::take(&mut self.notices) >= NOTICES_PER_TICK_MIN && self.node.is_at_active_site();
         self.node.step(Event::WallClock(crate::process::clock::wall_time()), now);
+        self.node.step(Event::SpareMemory(self.context.resources.memory.spare_bytes()), now);
         self.node.step(Event::Tick, now);
         self.context.router.sweep();
         self.gathering.look(self.context.metrics.publish_time.counts(), scheduler::cpu_wait, now);

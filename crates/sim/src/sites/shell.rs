@@ -117,6 +117,7 @@ impl Sites {
             memory: MemoryShares {
                 entries_bytes_max: 4096,
                 send_window_bytes: crate::features::send_window_bytes(seed),
+                deliveries_bytes_max: crate::features::deliveries_bytes_max(seed),
                 ..MemoryShares::default()
             },
             site: Some(SiteConfig {

@@ -458,6 +458,7 @@ impl World {
             memory: MemoryShares {
                 entries_bytes_max: self.features.cache_bytes as usize,
                 send_window_bytes: crate::features::send_window_bytes(seed),
+                deliveries_bytes_max: crate::features::deliveries_bytes_max(seed),
                 ..MemoryShares::default()
             },
             site: None,

@@ -373,7 +373,10 @@ impl World {
                     items.iter().map(item).collect::<Vec<_>>()
                 )
             }),
-            PeerMessage::Resync { .. } | PeerMessage::CloseConn { .. } | PeerMessage::ConnClosed { .. } => {
+            PeerMessage::Resync { .. }
+            | PeerMessage::Pull(..)
+            | PeerMessage::CloseConn { .. }
+            | PeerMessage::ConnClosed { .. } => {
                 self.note(|| format!("node {from} to {to}: {message:?}"));
             }
             _ => {}
@@ -399,6 +402,7 @@ impl World {
             PeerMessage::Deliver { repeats, .. } if !repeats.is_empty() => {
                 self.history.marks.hit(Mark::MessageRepeated)
             }
+            PeerMessage::Pull(..) => self.history.marks.hit(Mark::Pulled),
             PeerMessage::StreamReject { .. } => self.history.marks.hit(Mark::StreamRewound),
             PeerMessage::StreamAppend { commands, .. } => {
                 for command in commands {

@@ -1,7 +1,9 @@
 //! Far more bytes at once than the links between nodes can queue. See: docs/decisions/0088-send-windows.md.
 
-use quorate_tests::Cluster;
+use std::time::Duration;
+
 use quorate_tests::raw::{Connect, Raw};
+use quorate_tests::{Cluster, let_pass};
 
 const DEVICES: usize = 600;
 
@@ -15,6 +17,11 @@ fn connect(cluster: &Cluster, place: usize, session: &Connect) -> Raw {
 
 fn fleet(cluster: &Cluster, session: fn(&str) -> Connect) -> Vec<Raw> {
     (0..DEVICES).map(|number| connect(cluster, 1, &session(&format!("device-{number}")))).collect()
+}
+
+/// A counter of the fleet's node.
+fn total(cluster: &Cluster, name: &str) -> f64 {
+    cluster.metric(1, name).unwrap().into_values().reduce(|sum, value| sum + value).unwrap()
 }
 
 fn assert_links_held(cluster: &Cluster) {
@@ -80,6 +87,48 @@ fn fleet_subscribes_to_large_retained_messages_at_once() {
             assert!(matches!(device.read().unwrap(), Some(quorate_tests::raw::Packet::Suback { .. })));
             assert!(device.receive().unwrap().payload == image);
         }
+        let logged = total(&cluster, "quorate_log_bytes_total");
+        assert!(logged < (DEVICES * image.len() / 2) as f64, "{logged} bytes were logged");
         assert_links_held(&cluster);
     }
+}
+
+#[test]
+#[ignore = "sends gigabytes; see CONTRIBUTING.md"]
+fn slow_fleet_with_a_backlog_stays_within_the_memory_budget_through_a_leaders_death() {
+    const BUDGET_MIB: u64 = 256;
+    let mut cluster = Cluster::start("bulk-backlog", 3).unwrap();
+    cluster.stop(1).unwrap();
+    cluster.configure(1, |text| format!("{text}\n[limits]\nmemory_bytes = \"{BUDGET_MIB}MiB\"\n")).unwrap();
+    cluster.restart(1).unwrap();
+    cluster.wait_ready(1).unwrap();
+    cluster.wait_settled().unwrap();
+    for mut device in fleet(&cluster, Connect::durable) {
+        device.subscribe("map").unwrap();
+        device.disconnect().unwrap();
+    }
+    // They fill a session's window, and are too small for connections to share.
+    let tiles: Vec<Vec<u8>> = (0..40).map(|number| vec![number; 100_000]).collect();
+    let mut backend = connect(&cluster, 0, &Connect::transient("backend"));
+    tiles.iter().for_each(|tile| backend.publish_acked("map", tile, false).unwrap());
+    let fleet = fleet(&cluster, Connect::durable);
+    let assert_within_budget = |cluster: &Cluster| {
+        let resident_mib = cluster.node(1).resident_bytes().unwrap() >> 20;
+        assert!(resident_mib < BUDGET_MIB, "{resident_mib} MiB are resident");
+    };
+    let_pass(Duration::from_secs(5));
+    assert_within_budget(&cluster);
+    cluster.kill(2).unwrap();
+    // Each device has a thread: one that is not read could hold the memory that another waits for.
+    std::thread::scope(|scope| {
+        for mut device in fleet {
+            let tiles = &tiles;
+            scope.spawn(move || {
+                tiles.iter().for_each(|tile| assert!(device.receive().unwrap().payload == *tile))
+            });
+        }
+    });
+    assert_within_budget(&cluster);
+    assert!(total(&cluster, "quorate_delivery_pauses_total") > 0.0);
+    assert_links_held(&cluster);
 }

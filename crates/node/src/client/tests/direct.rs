@@ -278,6 +278,31 @@ fn defect_found_while_sending_what_waited_ends_the_connection_in_the_same_call()
 }
 
 #[test]
+fn paused_connection_reports_once_its_partitions_messages_are_written() {
+    let has_reported = |harness: &mut Harness| {
+        harness.timeout();
+        harness.requests().iter().any(|request| matches!(request, ClientRequest::DeliveriesWritten))
+    };
+    let mut harness = Harness::new(ProtocolVersion::V5);
+    let asked = Connect {
+        receive_max: PacketId::new(1),
+        session_expiry_s: Some(60),
+        ..connect(ProtocolVersion::V5, "me")
+    };
+    harness.open(asked, true, SessionExpiry::After(60), vec![]);
+    (1..=2).for_each(|packet_id| harness.event(ClientEvent::Deliver(session_delivery(packet_id, "a"))));
+    harness.event(ClientEvent::DeliveriesPaused);
+    harness.received();
+    assert!(!has_reported(&mut harness) && harness.client.wants_direct(), "the second waits for the window");
+    harness.send(puback(1));
+    assert!(!has_reported(&mut harness) && !harness.client.wants_direct(), "it is in the output");
+    harness.received();
+    assert!(harness.client.has_work());
+    assert!(has_reported(&mut harness) && harness.client.wants_direct());
+    assert!(!has_reported(&mut harness) && !harness.client.has_work());
+}
+
+#[test]
 fn more_retained_messages_are_asked_for_when_there_is_room() {
     let taken = |client: &mut Harness| {
         let requests = client.requests();

@@ -139,6 +139,8 @@ catalog! {
             "client acknowledgements in durable sessions";
         DELIVERIES = Counter "quorate_deliveries_total" ["path"]
             "messages handed to local connections";
+        DELIVERY_PAUSES = Counter "quorate_delivery_pauses_total" []
+            "times that a session's messages waited in their partition, because this node's memory for deliveries was full";
         MESSAGES_DROPPED = Counter "quorate_messages_dropped_total" ["reason"]
             "messages dropped";
         FORWARDS_OUT = Counter "quorate_forwards_out_total" []

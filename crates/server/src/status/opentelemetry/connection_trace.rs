@@ -119,6 +119,7 @@ impl ConnectionTrace {
                 | ClientRequest::Declined { .. }
                 | ClientRequest::HandedOver(_)
                 | ClientRequest::RetainedTaken
+                | ClientRequest::DeliveriesWritten
                 | ClientRequest::SentAway
                 | ClientRequest::Closed { .. } => (),
             }
@@ -161,6 +162,7 @@ impl ConnectionTrace {
             | ClientEvent::Subscribed { .. }
             | ClientEvent::Unsubscribed { .. }
             | ClientEvent::Retained { .. }
+            | ClientEvent::DeliveriesPaused
             | ClientEvent::RetainedGiven
             | ClientEvent::RetainedEnqueued(_)
             | ClientEvent::RetainedEnded
