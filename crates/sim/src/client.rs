@@ -64,6 +64,8 @@ pub struct Plan {
     pub durable: bool,
     /// The session outlives connections by so many seconds; then it is not `durable`.
     pub expiry_s: Option<u32>,
+    /// Every connection starts a new durable session. The checkers take it for a transient one, but its messages go through its partition.
+    pub replaces_session: bool,
     /// Its messages expire after so many seconds.
     pub lifetime_s: Option<u32>,
     /// Publishes.
@@ -371,7 +373,10 @@ impl ModelClient {
         let connect = Connect {
             clean_start: clean,
             will: will.map(|will| self.will_packet(will, tools)),
-            session_expiry_s: self.plan.expiry_s.or((five && self.plan.durable).then_some(u32::MAX)),
+            session_expiry_s: self
+                .plan
+                .expiry_s
+                .or((five && (self.plan.durable || self.plan.replaces_session)).then_some(u32::MAX)),
             receive_max: receive_max.filter(|_| five),
             ..Connect::new(self.plan.version, text(&self.plan.client_id))
         };

@@ -94,6 +94,7 @@ fn idle(client_id: String, random: &mut Random) -> Plan {
         version: if random.permille(600) { ProtocolVersion::V5 } else { ProtocolVersion::V311 },
         durable: false,
         expiry_s: None,
+        replaces_session: false,
         lifetime_s: None,
         publish: None,
         resends: false,
@@ -385,6 +386,7 @@ fn retained_reader(number: usize, random: &mut Random) -> Plan {
     let one = Filter(RETAINED_FILTERS + random.below(RETAINED.len()) as u16);
     plan.filters = vec![if random.permille(500) { RETAINED_ALL } else { one }];
     plan.stay = Some(random.millis(200, 1200));
+    plan.replaces_session = number % 2 == 1;
     plan
 }
 
