@@ -300,7 +300,7 @@ fn every_kind_of_frame_is_in_the_golden_file() {
     let kinds: std::collections::BTreeSet<String> =
         all.map(|frame| encoded(&frame)[2..4].to_owned()).collect();
     let expected: Vec<String> =
-        (1..=26).chain([28]).chain(30..=37).map(|kind| format!("{kind:02x}")).collect();
+        (1..=26).chain([28]).chain(30..=38).map(|kind| format!("{kind:02x}")).collect();
     assert_eq!(kinds.into_iter().collect::<Vec<_>>(), expected);
 }
 
