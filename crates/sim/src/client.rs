@@ -64,7 +64,7 @@ pub struct Plan {
     pub durable: bool,
     /// The session outlives connections by so many seconds; then it is not `durable`.
     pub expiry_s: Option<u32>,
-    /// Every connection starts a new durable session. The checkers take it for a transient one, but its messages go through its partition.
+    /// Every connection starts a new durable session. It is not `durable`, but its messages go through its partition.
     pub replaces_session: bool,
     /// Its messages expire after so many seconds.
     pub lifetime_s: Option<u32>,

@@ -169,6 +169,8 @@ pub struct ClientFacts {
     pub durable: bool,
     /// Its session outlives connections by so much, and no longer.
     pub expiry: Option<Duration>,
+    /// Every connection starts a new durable session. No deadline holds for its messages, each of which may wait for a commit.
+    pub replaces_session: bool,
     /// Its messages expire after so long.
     pub lifetime: Option<Duration>,
     /// Receive Maximum that it announced.

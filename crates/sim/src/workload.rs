@@ -167,6 +167,7 @@ fn add(plan: Plan, features: &Features, history: &mut History, random: &mut Rand
     let five = plan.version == ProtocolVersion::V5;
     history.clients.push(ClientFacts {
         durable: plan.durable,
+        replaces_session: plan.replaces_session,
         expiry: plan.expiry_s.map(|expiry_s| Duration::from_secs(u64::from(expiry_s))),
         lifetime: plan.lifetime_s.map(|lifetime_s| Duration::from_secs(u64::from(lifetime_s))),
         receive_max: if five { plan.receive_max } else { u16::MAX },
@@ -386,7 +387,7 @@ fn retained_reader(number: usize, random: &mut Random) -> Plan {
     let one = Filter(RETAINED_FILTERS + random.below(RETAINED.len()) as u16);
     plan.filters = vec![if random.permille(500) { RETAINED_ALL } else { one }];
     plan.stay = Some(random.millis(200, 1200));
-    plan.replaces_session = number % 2 == 1;
+    plan.replaces_session = number % 2 == 1 && plan.version == ProtocolVersion::V5;
     plan
 }
 

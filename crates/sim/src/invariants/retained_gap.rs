@@ -2,6 +2,7 @@
 //!
 //! Source: docs/decisions/0082-retained-messages-are-flushed.md. A subscriber that was given a retained value gets every later one, even
 //! if that was published before its SUBACK, and gets none of them first. No earlier one follows it (D15). As D10, this is checked for transient sessions in runs without faults.
+//! A session that each connection replaces has missed a value if it gets the next one, or stays to the end.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -51,10 +52,17 @@ pub fn check(history: &History) -> Result<(), Broken> {
         if let Some((id, _)) = overtaken {
             return Err(Broken::new(at, format!("{read:?} came before {id:?}")));
         }
-        let stays =
-            |acked: Duration| left.get(&read.conn).is_none_or(|left| *left > acked.max(at) + ARRIVES_WITHIN);
+        let has_deadline = !history.clients[read.client as usize].replaces_session;
+        let stays = |acked: Duration| {
+            left.get(&read.conn).is_none_or(|left| has_deadline && *left > acked.max(at) + ARRIVES_WITHIN)
+        };
+        let is_skipped = |id: &MessageId| {
+            let mut successors =
+                writes.iter().filter(|(next, _)| next.publisher == id.publisher && next.seq > id.seq);
+            !has_deadline && successors.any(|(next, write)| write.topic == value.topic && is_later(next))
+        };
         let missed = writes.iter().find(|(id, write)| {
-            let is_due = || !write.empty && write.acked.is_some_and(stays);
+            let is_due = || !write.empty && write.acked.is_some_and(|acked| stays(acked) || is_skipped(id));
             is_newer(write) && got.get(&(read.conn, Some(**id))).map_or_else(is_due, |last| *last < at)
         });
         if let Some((id, _)) = missed {
@@ -69,15 +77,33 @@ mod tests {
     use super::*;
     use crate::invariants::testing::*;
 
+    fn writing(seq: u64) -> Event {
+        let mut event = sent(seq);
+        let Event::PublishSent { retain, .. } = &mut event else { unreachable!() };
+        *retain = true;
+        event
+    }
+
+    fn read(seq: u64) -> Event {
+        Event::Delivered(Delivery { retain: true, ..delivery(1, seq, 7) })
+    }
+
+    #[test]
+    fn replaced_session_may_be_slow_but_must_skip_nothing() {
+        let is_fine = |replaces_session, live| {
+            let mut events = vec![writing(1), acked(1), subscribing(), subscribed(), read(1)];
+            events.extend([writing(2), acked(2), writing(3), acked(3), delivered(1, live, 8), lost(1)]);
+            let mut history = record(events);
+            history.entries.last_mut().unwrap().at += ARRIVES_WITHIN;
+            (history.calm, history.clients[0].durable) = (true, false);
+            history.clients[0].replaces_session = replaces_session;
+            check(&history).is_ok()
+        };
+        assert_eq!([is_fine(true, 2), is_fine(true, 3), is_fine(false, 2)], [true, false, false]);
+    }
+
     #[test]
     fn value_that_is_neither_retained_nor_live_is_flagged() {
-        let writing = |seq| {
-            let mut event = sent(seq);
-            let Event::PublishSent { retain, .. } = &mut event else { unreachable!() };
-            *retain = true;
-            event
-        };
-        let read = |seq| Event::Delivered(Delivery { retain: true, ..delivery(1, seq, 7) });
         let is_fine = |end: Vec<Event>| {
             let start = vec![writing(1), acked(1), writing(2), subscribing(), subscribed(), acked(2)];
             let mut history = record([start, end].concat());

@@ -64,7 +64,9 @@ fn check_calm(
     for (id, publish) in sent {
         let Some(acked) = publish.acked else { continue };
         let span = Span { from: publish.first, until: publish.last + ARRIVES_WITHIN };
-        for (client, _) in (0..).zip(&history.clients).filter(|(_, facts)| !facts.durable) {
+        for (client, _) in
+            (0..).zip(&history.clients).filter(|(_, facts)| !facts.durable && !facts.replaces_session)
+        {
             let fits = |filter| history.serves_all(filter, publish.topic);
             if got.contains(&(client, *id)) || !subscriptions.certainly(client, fits, span) {
                 continue;
