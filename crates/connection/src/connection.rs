@@ -137,6 +137,8 @@ pub struct Connection {
     /// Reading was paused after the last packet: the client's silence may be this machine's doing.
     paused: bool,
     reading: Reading,
+    /// See [`Connection::await_output`].
+    output_is_awaited: bool,
     /// Bytes that `output` would hold if the client had taken none since the output timer was set.
     untaken: u64,
     traffic: Thin<Traffic>,
@@ -174,6 +176,7 @@ impl Connection {
             packet_bytes_max: u32::MAX,
             paused: false,
             reading: Reading::Open,
+            output_is_awaited: false,
             untaken: 0,
             traffic: Thin::default(),
             observer: None,

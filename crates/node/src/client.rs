@@ -387,6 +387,11 @@ impl Client {
         self.connection.set_reading(reading, now);
     }
 
+    /// Whether direct deliveries wait in the shell for room in the output. See [`Connection::await_output`].
+    pub fn await_output(&mut self, direct_wait: bool, now: Duration) {
+        self.connection.await_output(direct_wait || self.deliveries_paused, now);
+    }
+
     /// See [`Connection::waive_packet_deadline`].
     pub fn waive_packet_deadline(&mut self, waived: bool) {
         self.connection.waive_packet_deadline(waived);

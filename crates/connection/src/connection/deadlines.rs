@@ -68,21 +68,31 @@ impl Connection {
         if reading == self.reading || self.phase == Phase::Closed {
             return;
         }
-        let before = std::mem::replace(&mut self.reading, reading);
-        match reading {
-            Reading::Open => {
-                if self.timers.runs(Timer::KeepAlive) {
-                    self.restart_keep_alive(now);
-                }
-                if self.timers.runs(Timer::Packet) {
-                    self.restart_packet(now);
-                }
+        self.reading = reading;
+        if reading == Reading::Open {
+            if self.timers.runs(Timer::KeepAlive) {
+                self.restart_keep_alive(now);
             }
-            Reading::Blocked => self.restart_output(now),
-            Reading::Busy => {}
+            if self.timers.runs(Timer::Packet) {
+                self.restart_packet(now);
+            }
         }
-        if before == Reading::Blocked {
+        self.review_output_deadline(now);
+    }
+
+    /// Whether the caller keeps messages back until the output is written; to be said before it waits.
+    /// If so, the client must go on taking its output, however little there is.
+    pub fn await_output(&mut self, is_awaited: bool, now: Duration) {
+        self.output_is_awaited = is_awaited && self.output.len() > 0;
+        self.review_output_deadline(now);
+    }
+
+    fn review_output_deadline(&mut self, now: Duration) {
+        let has_backlog = self.reading == Reading::Blocked || self.output_is_awaited;
+        if !has_backlog || self.phase == Phase::Closed {
             self.timers.stop(Timer::Output);
+        } else if !self.timers.runs(Timer::Output) {
+            self.restart_output(now);
         }
     }
 

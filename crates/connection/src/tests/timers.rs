@@ -282,3 +282,24 @@ fn timeout_before_its_time_changes_nothing() {
     assert_eq!(pair.connection.poll_timeout(), at);
     assert!(pair.events().is_empty());
 }
+
+#[test]
+fn small_output_is_timed_only_while_messages_wait_behind_it() {
+    let mut pair = Pair::open(Config::default(), Connect { keep_alive_s: 0, ..connect(V311) });
+    pair.connection.await_output(true, pair.now);
+    assert_eq!(pair.connection.poll_timeout(), None, "nothing to take");
+    pair.connection.deliver(&crate::testing::delivery(&crate::testing::topic("t"), None)).unwrap();
+    pair.connection.await_output(true, pair.now);
+    pair.connection.await_output(false, pair.now);
+    assert_eq!(pair.connection.poll_timeout(), None, "nothing waits");
+
+    pair.connection.await_output(true, pair.now);
+    let _one_byte = pair.connection.output().split_to(1);
+    for reading in [Reading::Blocked, Reading::Open, Reading::Busy, Reading::Open] {
+        assert!(!pair.connection.is_closed());
+        pair.connection.set_reading(reading, pair.now);
+        pair.connection.await_output(true, pair.now);
+        pair.pass(OUTPUT_DEADLINE / 2);
+    }
+    assert_eq!(pair.connection.close_cause(), Some(CloseCause::Deadline(Timer::Output)));
+}

@@ -402,7 +402,11 @@ impl ConnectionTask {
             Reading::Open if waits => Reading::Busy,
             reading => reading,
         };
-        self.client.set_reading(reading, self.shared.clock.now());
+        let now = self.shared.clock.now();
+        self.client.set_reading(reading, now);
+        let direct_wait =
+            !self.waiting.is_empty() && self.client.output_bytes() >= self.direct_output_bytes();
+        self.client.await_output(direct_wait, now);
         let is_stranger = self.pass().is_some_and(|pass| !pass.is_wide());
         match self.shared.resources.memory.pressure() {
             _ if reading != Reading::Open => 0,
