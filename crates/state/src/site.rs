@@ -31,7 +31,7 @@ pub use fill::FillPiece;
 pub use origin::Origin;
 pub use places::Location;
 pub use rest::{RestMessage, RestReader};
-pub use standing::{MirrorEpoch, Partner, Role, SiteCommand, Standing};
+pub use standing::{CompleteAt, MirrorEpoch, Partner, Role, SiteCommand, Standing};
 
 /// How a reign began.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]

@@ -18,6 +18,9 @@ use crate::trace::{commands_of, trace_line};
 /// The lag that a standby shows grows while nothing happens there.
 const LAG_GROWS: &str = "D17-lag-grows";
 
+/// No node of a standby shows less lag than the age of an entry that its site lacks.
+const LAG_COVERS: &str = "D17-lag-covers";
+
 /// At the same position of the same reign, all replicas of both sites have the same state.
 pub(super) const PREFIX: &str = "D17-standby-is-prefix";
 
@@ -36,6 +39,8 @@ pub(super) struct Judge {
     shadows: BTreeMap<(usize, GroupId), Machine>,
     /// The bytes of the history up to a position, and the hash of the state there.
     states: BTreeMap<(GroupId, SiteTerm, LogIndex), (u64, Option<u64>)>,
+    /// When a position was first seen committed.
+    committed_by: BTreeMap<(GroupId, SiteTerm, LogIndex), Duration>,
     roles: [Option<(Role, SiteTerm)>; 2],
 }
 
@@ -54,6 +59,7 @@ impl Sites {
         (0..self.hosts.len()).for_each(|place| self.advance_shadows(place));
         for (site, name) in NAMES.iter().enumerate() {
             self.check_fit(site);
+            self.check_lag_covers(site);
             let Some((place, status)) = self.leader(site) else { continue };
             match status.standing.as_ref().filter(|_| status.serves) {
                 Some(standing) if self.is_mirrored(place) => self.fates.mirrored(1 - site, standing.term),
@@ -67,15 +73,33 @@ impl Sites {
             // A process that stands still shows nobody a lag.
             let is_running = self.hosts[place].paused_until + TICK <= self.now;
             if let (Some((Role::Standby, _)), Some(lag)) = (role, status.lag.filter(|_| is_running)) {
-                // Clocks run up to a tenth apart.
                 let complete_at = &mut self.judge.complete_at[site];
-                *complete_at = self.now.saturating_sub(lag * 11 / 10).max(*complete_at);
+                *complete_at = self.now.saturating_sub(at_most(lag)).max(*complete_at);
                 self.check_lag_grows(place, lag);
             }
         }
         if self.random.permille(200) {
             let place = self.random.below(self.hosts.len());
             self.check_replicas(place);
+        }
+    }
+
+    fn check_lag_covers(&mut self, site: usize) {
+        let shadows = self.judge.shadows.iter().filter(|((of, _), _)| *of == site);
+        let lacking = shadows.filter_map(|((_, group), shadow)| {
+            let here = shadow.progress().filter(|here| here.mode == Mode::Following)?;
+            let next = (*group, here.reign.term, LogIndex(here.position.0 + 1));
+            Some((self.now - *self.judge.committed_by.get(&next)?, next))
+        });
+        let Some((age, entry)) = lacking.max() else { return };
+        let too_short = self.places_of(site).find_map(|place| {
+            let status = self.status(place, false)?;
+            let follows = matches!(status.standing?.role, Role::Standby | Role::Handed | Role::Promoting);
+            Some((place, status.lag.filter(|lag| follows && at_most(*lag) < age)?))
+        });
+        if let Some((place, lag)) = too_short {
+            let name = self.name(place);
+            self.breaks(LAG_COVERS, format!("{name} shows a lag of {lag:?}, but {entry:?} is {age:?} old"));
         }
     }
 
@@ -144,7 +168,9 @@ impl Sites {
         if matches!(at.mode, Mode::Filling(_)) {
             return;
         }
-        let known = self.judge.states.entry((group, at.reign.term, at.position)).or_insert((at.bytes, hash));
+        let entry = (group, at.reign.term, at.position);
+        self.judge.committed_by.entry(entry).or_insert(self.now);
+        let known = self.judge.states.entry(entry).or_insert((at.bytes, hash));
         known.1 = known.1.or(hash);
         if *known != (at.bytes, hash.or(known.1)) {
             let known = *known;
@@ -192,4 +218,9 @@ impl Sites {
         ));
         Ok(())
     }
+}
+
+/// How long a span that a node has measured can really be: clocks run up to a tenth apart.
+fn at_most(span: Duration) -> Duration {
+    span * 11 / 10
 }

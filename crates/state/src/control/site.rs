@@ -262,7 +262,7 @@ impl Follow for Control {
     fn yielded(&mut self, _effects: &mut Vec<Effect>) {
         let now = self.state.now;
         if let Some(standing) = &mut self.standing {
-            (standing.role, standing.since, standing.complete_at) = (Role::Handed, now, now);
+            (standing.role, standing.since, standing.complete_at) = (Role::Handed, now, now.into());
             standing.term = standing.term.next();
         }
         (self.guest, self.dirty_site) = (Some(Box::new(Self::empty(self.config.clone()))), true);

@@ -68,10 +68,25 @@ pub struct Standing {
     pub is_mirrored: bool,
     /// Its last fill.
     pub fill: FillId,
-    /// As a standby it has everything that was committed before this moment of control's time. It outlasts a restart.
-    pub complete_at: Timestamp,
+    /// As a standby it has everything that was committed before this moment. It outlasts a restart.
+    pub complete_at: CompleteAt,
     /// Only higher incarnations serve.
     pub floor: Incarnation,
+}
+
+/// One moment by two clocks, because either can make it look too recent.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct CompleteAt {
+    /// In control's time.
+    pub time: Timestamp,
+    /// Milliseconds since 1970, once control's leader has read them from its wall clock.
+    pub wall_ms: Option<u64>,
+}
+
+impl From<Timestamp> for CompleteAt {
+    fn from(time: Timestamp) -> CompleteAt {
+        CompleteAt { time, wall_ms: None }
+    }
 }
 
 /// A change of a site's [`Standing`].
@@ -108,7 +123,7 @@ pub enum SiteCommand {
     /// Every group has the state of this fill.
     Filled(FillId),
     /// Sets [`Standing::complete_at`].
-    Complete(Timestamp),
+    Complete(CompleteAt),
     /// Begins a planned switch in this term.
     Pause(SiteTerm),
     /// Calls it off.
@@ -132,6 +147,7 @@ variants!(Role {
     0 => New, 1 => Filling, 2 => Standby, 3 => Promoting, 4 => Taking(start), 5 => Active, 6 => Pausing, 7 => Handed, 8 => Fenced,
 });
 fields!(Partner { id, name });
+fields!(CompleteAt { time, wall_ms });
 fields!(Standing {
     role,
     since,
@@ -189,7 +205,7 @@ impl Standing {
             mirror: MirrorEpoch::default(),
             is_mirrored: false,
             fill: FillId(0),
-            complete_at: Timestamp(0),
+            complete_at: CompleteAt::default(),
             floor: Incarnation(0),
         }
     }
@@ -239,9 +255,15 @@ impl Standing {
             }
             // The cut is not older than the fill's beginning.
             (SiteCommand::Filled(fill), Role::Filling) if fill == self.fill => {
-                Standing { complete_at: self.since, ..with(Role::Standby, self.term) }
+                Standing { complete_at: self.since.into(), ..with(Role::Standby, self.term) }
             }
-            (SiteCommand::Complete(at), _) => Standing { complete_at: at.max(self.complete_at), ..same },
+            (SiteCommand::Complete(at), _) => {
+                // A wall clock that was far ahead must not outlast its correction.
+                Standing {
+                    complete_at: CompleteAt { time: at.time.max(self.complete_at.time), ..at },
+                    ..same
+                }
+            }
             (SiteCommand::Pause(term), Role::Active) if term == self.term && self.partner.is_some() => {
                 with(Role::Pausing, term)
             }

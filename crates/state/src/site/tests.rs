@@ -581,6 +581,16 @@ fn site_is_mirrored_only_when_the_standby_has_the_present_epoch() {
 }
 
 #[test]
+fn standby_keeps_the_latest_time_and_the_last_wall_clock_of_its_completeness() {
+    let at = |time, wall_ms| CompleteAt { time: Timestamp(time), wall_ms: Some(wall_ms) };
+    let (_, mut west) = controls();
+    assert_eq!(west.standing().complete_at.wall_ms, None);
+    west.order(SiteCommand::Complete(at(90_000, u64::MAX)));
+    west.order(SiteCommand::Complete(at(80_000, 5)));
+    assert_eq!(west.standing().complete_at, at(90_000, 5));
+}
+
+#[test]
 fn planned_takeover_of_control_swaps_the_roles_and_keeps_the_history() {
     let (mut east, mut west) = controls();
     let history = east.group.machine.history();
@@ -659,6 +669,7 @@ fn steps_and_what_they_carry_read_back() {
     starts.iter().for_each(|start| check_bytes(&takeover(term, *start)));
     check_bytes(&Standing {
         partner: Some(Partner { id: SiteId(5), name: text("west") }),
+        complete_at: CompleteAt { time: Timestamp(6), wall_ms: Some(7) },
         ..Standing::new()
     });
     assert!(Step::of_bytes(&Bytes::from_static(&[0])).is_err(), "no step has the tag 0");

@@ -12,9 +12,9 @@ use quorate_state::site::{Mode, Need, Progress, Role, SharedEntry, Step, needs};
 use quorate_state::{CONTROL, FillId, GroupId, LogIndex, NodeId, StreamId, StreamSeq};
 
 use super::{Node, leads_to};
-use crate::limits::{ENTRY_BYTES_MAX, ORIGIN_DRIFT_MS_MAX, SITE_GONE_WAIT, SITE_STALL};
+use crate::limits::{ENTRY_BYTES_MAX, SITE_GONE_WAIT, SITE_STALL};
 use crate::machine::Machine;
-use crate::site::lag::{Lag, Moment};
+use crate::site::lag::{Lag, Moment, stored_lag_ms};
 use crate::site::{Marks, SiteMessage, SitePeer, Word, millis};
 
 #[derive(Default)]
@@ -69,14 +69,14 @@ impl Node {
         (0..=self.config.cluster.partitions).map(|group| self.progress_of(GroupId(group))).collect()
     }
 
-    /// As a standby: the age of the oldest entry that it may lack.
+    /// As a standby: the age of the oldest entry that it may lack. Unknown until the wall clock has been read.
     pub(super) fn own_lag(&self) -> Option<Duration> {
         let standing = self.standing().filter(|standing| follows(standing.role))?;
         let now = millis(self.now).cast_signed();
-        // A lag must not be too short. Replicated time omits an outage until there is a quorum, and then rounds it down.
-        let control = self.groups.get(&CONTROL)?;
-        let time = control.clock(self.now).max(control.tell_time(self.now, self.wall_time()).time);
-        let stored = time.0.saturating_sub(standing.complete_at.0) + 2 * ORIGIN_DRIFT_MS_MAX.unsigned_abs();
+        // A lag must not be too short. Replicated time omits an outage until there is a quorum.
+        let (control, wall) = (self.groups.get(&CONTROL)?, self.wall_time()?);
+        let time = control.clock(self.now).max(control.tell_time(self.now, Some(wall)).time);
+        let stored = stored_lag_ms(standing.complete_at, time, wall);
         let measured = (0..=self.config.cluster.partitions)
             .map(|group| self.site.following.lags.get(&GroupId(group)).and_then(Lag::complete_at))
             .min()

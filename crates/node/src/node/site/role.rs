@@ -13,7 +13,7 @@ use quorate_state::control::{History, SITES_LEVEL};
 use quorate_state::field::Field;
 use quorate_state::hash::stable_hash;
 use quorate_state::site::{
-    MirrorEpoch, Mode, Partner, Role, SiteCommand, Standing, Start, Step, Takeover, Turn,
+    CompleteAt, MirrorEpoch, Mode, Partner, Role, SiteCommand, Standing, Start, Step, Takeover, Turn,
 };
 use quorate_state::{BatchBuilder, CONTROL, Command, FillId, GroupId, LeaderCommand, SiteTerm, Timestamp};
 
@@ -212,7 +212,8 @@ impl Node {
                     other.standing.role == Role::New && config.name.as_str() < other.report.name.as_str();
                 if is_first { Some(SiteCommand::Begin) } else { self.fill_command() }
             }
-            Role::Standby => self.next_as_standby(ours),
+            Role::Standby => self.next_as_standby(ours).or_else(|| self.next_complete(ours)),
+            Role::Handed => self.next_complete(ours),
             Role::Promoting => {
                 let (answer, _) = self.site.lease.arbiter?;
                 let quiet = Duration::from_millis(answer.quiet_ms).min(self.site.lease.quiet(self.now));
@@ -228,7 +229,7 @@ impl Node {
             }
             Role::Active => self.next_mirror_command(ours, config.waits_for_both),
             Role::Pausing if self.in_role_for(ours) >= SITE_SWITCH_TIMEOUT => Some(SiteCommand::Resume(term)),
-            Role::Pausing | Role::Filling | Role::Taking(_) | Role::Handed | Role::Fenced => None,
+            Role::Pausing | Role::Filling | Role::Taking(_) | Role::Fenced => None,
         }
     }
 
@@ -277,13 +278,18 @@ impl Node {
         if other.reign.term >= reign.term && !leads_to(reign, other.reign) {
             return self.fill_command();
         }
-        if other.standing.needs_lease() != ours.is_arbitrated {
-            return Some(SiteCommand::Arbitrate { term: ours.term, on: !ours.is_arbitrated });
-        }
-        let complete_at =
-            self.groups.get(&CONTROL)?.stamp(self.now).0.saturating_sub(millis(self.own_lag()?));
-        (complete_at >= ours.complete_at.0 + millis(SITE_COMPLETE_EVERY))
-            .then_some(SiteCommand::Complete(Timestamp(complete_at)))
+        (other.standing.needs_lease() != ours.is_arbitrated)
+            .then_some(SiteCommand::Arbitrate { term: ours.term, on: !ours.is_arbitrated })
+    }
+
+    /// Stores the lag for nodes that cannot measure it.
+    fn next_complete(&self, ours: &Standing) -> Option<SiteCommand> {
+        let lag_ms = millis(self.own_lag()?);
+        let time = Timestamp(self.groups.get(&CONTROL)?.stamp(self.now).0.saturating_sub(lag_ms));
+        let wall_ms = self.wall_time().and_then(|wall| u64::try_from(wall.0).ok()?.checked_sub(lag_ms));
+        let is_due = time.0 >= ours.complete_at.time.0 + millis(SITE_COMPLETE_EVERY)
+            || (ours.complete_at.wall_ms.is_none() && wall_ms.is_some());
+        is_due.then_some(SiteCommand::Complete(CompleteAt { time, wall_ms }))
     }
 
     /// `site.automatic`: the arbiter votes only if it has not heard the active site for that long either.
