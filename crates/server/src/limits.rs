@@ -116,6 +116,9 @@ pub const PEER_IDLE_SLACK: Duration = Duration::from_millis(250);
 /// Bytes that a client connection reads at once, through a buffer of its thread.
 pub const CLIENT_READ_BYTES: usize = 64 * 1024;
 
+/// Unsent bytes in the socket of a connection that has had to pull its messages. The kernel would take megabytes, outside the memory budget.
+pub const PULLING_SOCKET_BYTES_MAX: u32 = 16 * 1024;
+
 /// Bytes that wait to be written to a client before the connection stops handling what comes in.
 pub const CLIENT_OUTPUT_BYTES_MAX: usize = 256 * 1024;
 

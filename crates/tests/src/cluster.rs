@@ -41,6 +41,21 @@ impl Node {
         let kilobytes: u64 = line.trim().trim_end_matches(" kB").parse()?;
         Ok(kilobytes * 1024)
     }
+
+    /// Bytes that the kernel holds for its MQTT clients.
+    ///
+    /// # Errors
+    /// When the process is gone.
+    pub fn unsent_bytes(&self) -> Result<u64> {
+        let sockets = std::fs::read_to_string(format!("/proc/{}/net/tcp", self.pid))?;
+        let port = format!(":{:04X}", self.mqtt_port);
+        let queued = sockets.lines().filter_map(|line| {
+            let mut columns = line.split_whitespace();
+            columns.nth(1).filter(|local| local.ends_with(&port))?;
+            u64::from_str_radix(columns.nth(2)?.split_once(':')?.0, 16).ok()
+        });
+        Ok(queued.sum())
+    }
 }
 
 /// A running cluster.

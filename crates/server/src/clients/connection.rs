@@ -44,7 +44,7 @@ use crate::clients::publish_times::PublishTimes;
 use crate::inbox::Haste;
 use crate::limits::{
     CLIENT_CLOSE_TIMEOUT, CLIENT_OUTPUT_BYTES_MAX, CLIENT_READ_BYTES, CLIENT_TURN_BYTES, PRESSED_READ_BYTES,
-    UNAUTHENTICATED_BYTES_MAX,
+    PULLING_SOCKET_BYTES_MAX, UNAUTHENTICATED_BYTES_MAX,
 };
 use crate::net::revocation::Revocations;
 use crate::net::socket::Progress;
@@ -545,7 +545,10 @@ impl ConnectionTask {
                             metrics.deliveries_session.add(1);
                             patience.note_delivery(delivery);
                         }
-                        ClientEvent::DeliveriesPaused => metrics.delivery_pauses.add(1),
+                        ClientEvent::DeliveriesPaused => {
+                            metrics.delivery_pauses.add(1);
+                            limit_unsent(&self.transport);
+                        }
                         ClientEvent::Retained { .. } => metrics.deliveries_retained.add(1),
                         ClientEvent::PublishApplied { number, .. } => {
                             metrics.publishes_applied.add(1);
@@ -852,6 +855,13 @@ impl ConnectionTask {
         while !self.mailbox.take_events().iter().any(|event| matches!(event, ClientEvent::Ended)) {
             poll_fn(|context| self.mailbox.poll_arrival(context)).await;
         }
+    }
+}
+
+/// A pulled message stops counting once it is written, so it must not pile up in the kernel instead.
+fn limit_unsent(transport: &Transport) {
+    if let Some(Err(error)) = transport.socket().map(|socket| socket.limit_unsent(PULLING_SOCKET_BYTES_MAX)) {
+        tracing::debug!(%error, "cannot limit the unsent bytes of a socket");
     }
 }
 

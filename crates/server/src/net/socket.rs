@@ -34,6 +34,16 @@ impl Socket {
         }
     }
 
+    /// From now on, the kernel accepts no more once it holds so many unsent bytes. Bytes in flight do not count, so a fast link stays fast.
+    /// Only Linux does this, and only for TCP.
+    pub fn limit_unsent(&self, bytes: u32) -> io::Result<()> {
+        match (self, bytes) {
+            #[cfg(target_os = "linux")]
+            (Socket::Tcp(stream), bytes) => socket2::SockRef::from(stream).set_tcp_notsent_lowat(bytes),
+            _ => Ok(()),
+        }
+    }
+
     /// Reads what is there.
     pub fn try_read(&self, buffer: &mut [u8]) -> io::Result<usize> {
         match self {

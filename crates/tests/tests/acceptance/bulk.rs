@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use quorate_tests::raw::{Connect, Raw};
-use quorate_tests::{Cluster, let_pass};
+use quorate_tests::{Cluster, let_pass, wait_at_most};
 
 const DEVICES: usize = 600;
+const BUDGET_MIB: u64 = 256;
 
 fn image() -> Vec<u8> {
     (0..=250).cycle().take(1_000_000).collect()
@@ -93,11 +94,9 @@ fn fleet_subscribes_to_large_retained_messages_at_once() {
     }
 }
 
-#[test]
-#[ignore = "sends gigabytes; see CONTRIBUTING.md"]
-fn slow_fleet_with_a_backlog_stays_within_the_memory_budget_through_a_leaders_death() {
-    const BUDGET_MIB: u64 = 256;
-    let mut cluster = Cluster::start("bulk-backlog", 3).unwrap();
+/// A cluster whose second node has little memory, and the messages that wait for each device.
+fn with_backlog(test: &str) -> (Cluster, Vec<Vec<u8>>) {
+    let mut cluster = Cluster::start(test, 3).unwrap();
     cluster.stop(1).unwrap();
     cluster.configure(1, |text| format!("{text}\n[limits]\nmemory_bytes = \"{BUDGET_MIB}MiB\"\n")).unwrap();
     cluster.restart(1).unwrap();
@@ -111,6 +110,13 @@ fn slow_fleet_with_a_backlog_stays_within_the_memory_budget_through_a_leaders_de
     let tiles: Vec<Vec<u8>> = (0..40).map(|number| vec![number; 100_000]).collect();
     let mut backend = connect(&cluster, 0, &Connect::transient("backend"));
     tiles.iter().for_each(|tile| backend.publish_acked("map", tile, false).unwrap());
+    (cluster, tiles)
+}
+
+#[test]
+#[ignore = "sends gigabytes; see CONTRIBUTING.md"]
+fn slow_fleet_with_a_backlog_stays_within_the_memory_budget_through_a_leaders_death() {
+    let (mut cluster, tiles) = with_backlog("bulk-backlog");
     let fleet = fleet(&cluster, Connect::durable);
     let assert_within_budget = |cluster: &Cluster| {
         let resident_mib = cluster.node(1).resident_bytes().unwrap() >> 20;
@@ -118,6 +124,8 @@ fn slow_fleet_with_a_backlog_stays_within_the_memory_budget_through_a_leaders_de
     };
     let_pass(Duration::from_secs(5));
     assert_within_budget(&cluster);
+    let unsent_mib = cluster.node(1).unsent_bytes().unwrap() >> 20;
+    assert!((1..BUDGET_MIB / 2).contains(&unsent_mib), "{unsent_mib} MiB wait in sockets");
     cluster.kill(2).unwrap();
     // Each device has a thread: one that is not read could hold the memory that another waits for.
     std::thread::scope(|scope| {
@@ -131,4 +139,16 @@ fn slow_fleet_with_a_backlog_stays_within_the_memory_budget_through_a_leaders_de
     assert_within_budget(&cluster);
     assert!(total(&cluster, "quorate_delivery_pauses_total") > 0.0);
     assert_links_held(&cluster);
+}
+
+#[test]
+#[ignore = "waits for the output deadline; see CONTRIBUTING.md"]
+fn stalled_fleet_is_closed_long_before_its_keep_alive_and_loses_nothing() {
+    let (cluster, tiles) = with_backlog("bulk-stalled");
+    let stalled = fleet(&cluster, Connect::durable);
+    let are_closed = || (total(&cluster, "quorate_connections") == 0.0).then_some(());
+    wait_at_most(Duration::from_secs(600), "the stalled clients are closed", are_closed).unwrap();
+    drop(stalled);
+    let mut device = connect(&cluster, 1, &Connect::durable("device-599"));
+    tiles.iter().for_each(|tile| assert!(device.receive().unwrap().payload == *tile));
 }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use quorate_connection::limits::OUTPUT_DEADLINE;
+
 use super::*;
 use crate::client::limits::OUTPUT_BYTES_MAX;
 use crate::limits::QUEUED_COPY_BYTES_MAX;
@@ -300,6 +302,23 @@ fn paused_connection_reports_once_its_partitions_messages_are_written() {
     assert!(harness.client.has_work());
     assert!(has_reported(&mut harness) && harness.client.wants_direct());
     assert!(!has_reported(&mut harness) && !harness.client.has_work());
+}
+
+#[test]
+fn paused_client_that_pings_but_takes_nothing_is_closed() {
+    let mut harness = Harness::new(ProtocolVersion::V5);
+    let asked = Connect { session_expiry_s: Some(60), ..connect(ProtocolVersion::V5, "me") };
+    harness.open(asked, true, SessionExpiry::After(60), vec![]);
+    harness.event(ClientEvent::Deliver(session_delivery(1, "a")));
+    harness.event(ClientEvent::DeliveriesPaused);
+    for _ in 0..6 {
+        assert!(!harness.client.is_closed());
+        harness.send(Packet::PingReq);
+        harness.client.await_output(false, harness.now);
+        harness.now += OUTPUT_DEADLINE / 6;
+        harness.timeout();
+    }
+    assert_eq!(harness.client.close_cause(), Some(CloseCause::Deadline(Timer::Output)));
 }
 
 #[test]
