@@ -376,7 +376,7 @@ impl Command {
                 out.put_u16_le(*receive_max);
                 put_text(out, client_id.as_str());
                 put_text(out, principal.name.as_str());
-                put_issuer(out, principal);
+                put_issuer(out, principal.voucher, &principal.issuer);
                 out.put_u8(u8::from(will.is_some()));
                 if let Some(Will { delay_s, message }) = will {
                     out.put_u32_le(*delay_s);
@@ -882,9 +882,9 @@ pub(crate) fn flag_and_voucher(reader: &mut Reader<'_>) -> Result<(bool, Voucher
 }
 
 /// Only a token has an issuer.
-pub(crate) fn put_issuer(out: &mut BytesMut, identity: &Identity) {
-    if identity.voucher == Voucher::Token {
-        put_text(out, identity.issuer.as_str());
+pub(crate) fn put_issuer(out: &mut BytesMut, voucher: Voucher, issuer: &str) {
+    if voucher == Voucher::Token {
+        put_text(out, issuer);
     }
 }
 

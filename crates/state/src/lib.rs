@@ -48,6 +48,7 @@ mod live;
 mod outbox;
 mod owed;
 mod parted;
+mod principal;
 mod queue;
 mod queue_size;
 mod record;

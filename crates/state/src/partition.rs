@@ -434,7 +434,7 @@ impl Partition {
         if self
             .sessions
             .by_client(client_id)
-            .is_none_or(|session| session.principal.name.as_str() != principal || session.flow.is_some())
+            .is_none_or(|session| session.principal.name() != principal || session.flow.is_some())
         {
             return self.state.reply(place, Reply::refused(NO_SESSION), effects);
         }
@@ -737,11 +737,12 @@ impl Apply for Partition {
 }
 
 fn session_info(session: &Session) -> SessionInfo {
+    let identity = session.identity();
     SessionInfo {
         session: session.id,
         client_id: session.client_text(),
-        principal: session.principal.name.clone(),
-        identity: session.principal.clone(),
+        principal: identity.name.clone(),
+        identity,
         epoch: session.epoch,
         owner: session.owner(),
         offline_since: match session.presence {

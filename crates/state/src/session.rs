@@ -26,6 +26,7 @@ use crate::ids::{Epoch, Incarnation, NodeId, Owner, SessionId, Timestamp};
 use crate::inbound::Inbound;
 use crate::inflight::Inflight;
 use crate::joined_shares::JoinedShares;
+use crate::principal::PrincipalNames;
 use crate::queue::{Queue, Queued};
 use crate::reply::{expiry, owner, put_expiry, put_owner};
 use crate::session_subscriptions::Subscriptions;
@@ -59,7 +60,8 @@ pub(crate) struct Session {
     pub(crate) client_id: Arc<str>,
     pub(crate) client_hash: u64,
     /// Whose it is.
-    pub(crate) principal: Identity,
+    pub(crate) principal: PrincipalNames,
+    pub(crate) voucher: Voucher,
     pub(crate) epoch: Epoch,
     pub(crate) presence: Presence,
     pub(crate) receive_max: u16,
@@ -86,9 +88,17 @@ pub(crate) struct Session {
     pub(crate) stored: bool,
 }
 
-const _: () = assert!(size_of::<Session>() < 320, "the allocator's next class has 384 bytes");
+const _: () = assert!(size_of::<Session>() <= 256, "the allocator's next class has 320 bytes");
 
 impl Session {
+    pub(crate) fn identity(&self) -> Identity {
+        self.principal.vouched_by(self.voucher)
+    }
+
+    pub(crate) fn set_identity(&mut self, identity: &Identity) {
+        (self.principal, self.voucher) = (PrincipalNames::of(identity), identity.voucher);
+    }
+
     /// A copy of its client identifier.
     pub(crate) fn client_text(&self) -> Text {
         Text::parse(&self.client_id).expect("it was made from a text")
@@ -103,7 +113,7 @@ impl Session {
 
     /// Whether every replica speaks level 3. A partition does not know the level, but only a CONNECT of level 3 names a voucher.
     pub(crate) fn is_of_level_3(&self) -> bool {
-        self.principal.voucher != Voucher::Unsaid
+        self.voucher != Voucher::Unsaid
     }
 
     /// The kind of its flow, if it is a flow's.
@@ -167,7 +177,7 @@ impl Session {
 
     pub(crate) fn encode(&self, out: &mut BytesMut) {
         put_text(out, &self.client_id);
-        put_text(out, self.principal.name.as_str());
+        put_text(out, self.principal.name());
         out.put_u64_le(self.epoch.0);
         match self.presence {
             Presence::Online(owner) => {
@@ -182,10 +192,9 @@ impl Session {
         out.put_u16_le(self.receive_max);
         put_expiry(out, self.expiry);
         out.put_u8(
-            put_flag_and_voucher(self.durable, self.principal.voucher)
-                | if self.positions { POSITIONS } else { 0 },
+            put_flag_and_voucher(self.durable, self.voucher) | if self.positions { POSITIONS } else { 0 },
         );
-        put_issuer(out, &self.principal);
+        put_issuer(out, self.voucher, self.principal.issuer());
         out.put_u8(match self.will {
             None => 0,
             Some(HeldWill { client: None, .. }) => 1,
@@ -201,7 +210,7 @@ impl Session {
     pub(crate) fn decode(id: SessionId, content: &Bytes) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(content);
         let client_id = reader.text()?;
-        let name = reader.text()?.copied();
+        let name = reader.text()?;
         let epoch = Epoch(reader.u64()?);
         let presence = if reader.flag()? {
             Presence::Online(owner(&mut reader)?)
@@ -211,7 +220,7 @@ impl Session {
         let receive_max = reader.u16()?;
         let expiry = expiry(&mut reader)?;
         let (durable, voucher, positions) = flag_and_voucher(&mut reader)?;
-        let issuer = issuer(&mut reader, voucher)?.copied();
+        let issuer = issuer(&mut reader, voucher)?;
         let at = reader.at();
         let client = match reader.u8()? {
             0 => None,
@@ -226,7 +235,7 @@ impl Session {
             None => None,
         };
         reader.done()?;
-        let mut session = Self::new(id, &client_id, Identity { name, voucher, issuer });
+        let mut session = Self::new(id, &client_id, &Identity { name, voucher, issuer });
         session.epoch = epoch;
         session.presence = presence;
         session.receive_max = receive_max;
@@ -239,12 +248,13 @@ impl Session {
         Ok(session)
     }
 
-    pub(crate) fn new(id: SessionId, client_id: &Text, principal: Identity) -> Self {
+    pub(crate) fn new(id: SessionId, client_id: &Text, principal: &Identity) -> Self {
         Self {
             id,
             client_hash: client_hash(client_id.as_str()),
             client_id: client_id.as_str().into(),
-            principal,
+            principal: PrincipalNames::of(principal),
+            voucher: principal.voucher,
             epoch: Epoch(0),
             presence: Presence::Offline { since: Timestamp(0) },
             receive_max: 1,

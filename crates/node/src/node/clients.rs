@@ -277,7 +277,7 @@ impl Node {
             inflight: 0,
             largest_bytes: 0,
             pushed_bytes: 0,
-            acknowledged_at: Duration::ZERO,
+            prompt_until: Deadline::NEVER,
             acknowledged_in_a_row: 0,
             reports_at_once: is_flow || positions,
             closing: false,

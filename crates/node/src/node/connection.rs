@@ -82,13 +82,13 @@ pub(super) struct Connection {
     /// Messages of QoS 1 and 2 that the client takes without acknowledging.
     pub(super) receive_max: u16,
     /// Deliveries whose acknowledgements its partition is not known to have applied.
-    pub(super) inflight: usize,
+    pub(super) inflight: u32,
     /// Bytes of the largest delivery since there was none in flight.
     pub(super) largest_bytes: u32,
     /// What its unacknowledged deliveries take of the node's `Allowance`.
     pub(super) pushed_bytes: u32,
-    /// When the client last acknowledged, and how often it has done so without a pause.
-    pub(super) acknowledged_at: Duration,
+    /// Until when the client's next acknowledgement is prompt, and how many in a row were.
+    pub(super) prompt_until: Deadline,
     pub(super) acknowledged_in_a_row: u8,
     /// Others go by its acknowledgements: a flow's backlog, or the share groups that balance their members.
     pub(super) reports_at_once: bool,
@@ -100,20 +100,21 @@ pub(super) struct Connection {
     pub(super) closing: bool,
 }
 
-const _: () = assert!(size_of::<Connection>() <= 128, "the allocator's next class has 160 bytes");
+const _: () = assert!(size_of::<Connection>() <= 112, "the allocator's next class has 128 bytes");
 
 impl Connection {
     /// A message of its partition goes to the client.
     pub(super) fn note_delivery(&mut self, bytes: usize) {
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
         self.largest_bytes = if self.inflight == 0 { bytes } else { self.largest_bytes.max(bytes) };
-        self.inflight += 1;
+        self.inflight = self.inflight.saturating_add(1);
     }
 
     /// The partition has ended so many deliveries. Returns the pushed bytes that are certainly gone.
     pub(super) fn note_ended(&mut self, count: usize) -> u32 {
-        self.inflight = self.inflight.saturating_sub(count);
-        let left_max = self.inflight.saturating_mul(self.largest_bytes as usize + DELIVERY_MEMORY_BYTES);
+        self.inflight = self.inflight.saturating_sub(u32::try_from(count).unwrap_or(u32::MAX));
+        let left_max =
+            (self.inflight as usize).saturating_mul(self.largest_bytes as usize + DELIVERY_MEMORY_BYTES);
         let gone = self.pushed_bytes.saturating_sub(u32::try_from(left_max).unwrap_or(u32::MAX));
         self.pushed_bytes -= gone;
         gone
@@ -121,7 +122,7 @@ impl Connection {
 
     /// Whether its window is so far from full, in messages and in bytes, that no message waits for an acknowledgement.
     pub(super) fn may_gather_acknowledgements(&self) -> bool {
-        let needed = self.inflight * WINDOW_PER_GATHERED;
+        let needed = self.inflight as usize * WINDOW_PER_GATHERED;
         !self.reports_at_once
             && needed <= usize::from(self.receive_max)
             && (needed as u64).saturating_mul(self.largest_bytes.into()) <= INFLIGHT_BYTES_MAX
@@ -129,9 +130,9 @@ impl Connection {
 
     /// The client has acknowledged something.
     pub(super) fn note_acknowledgement(&mut self, now: Duration) {
-        let is_prompt = now.saturating_sub(self.acknowledged_at) <= PREFETCH_PAUSE_MAX;
+        let is_prompt = Deadline::at(now) <= self.prompt_until;
         self.acknowledged_in_a_row = if is_prompt { self.acknowledged_in_a_row.saturating_add(1) } else { 1 };
-        self.acknowledged_at = now;
+        self.prompt_until = Deadline::at(now + PREFETCH_PAUSE_MAX);
     }
 
     /// Whether a quick client has filled a small window, so that its next message would wait for a commit.
@@ -139,7 +140,7 @@ impl Connection {
     pub(super) fn wants_prefetch(&self) -> bool {
         !self.reports_at_once
             && self.receive_max <= PREFETCH_MAX
-            && self.inflight >= usize::from(self.receive_max)
+            && self.inflight >= u32::from(self.receive_max)
             && self.acknowledged_in_a_row >= PREFETCH_AFTER
     }
 }

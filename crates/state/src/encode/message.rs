@@ -32,7 +32,7 @@ impl Message {
             out.put_u8(put_flag_and_voucher(false, principal.voucher));
             put_text(out, client_id.as_str());
             put_text(out, principal.name.as_str());
-            put_issuer(out, principal);
+            put_issuer(out, principal.voucher, &principal.issuer);
         }
         if let Some(expiry_s) = self.expiry_s {
             out.put_u32_le(expiry_s);

@@ -100,11 +100,7 @@ impl Partition {
 
     fn check_flow(&self, session: &Session) {
         assert_eq!(session.flow.is_some(), self.flows.contains(&session.id), "flows are listed");
-        assert_eq!(
-            session.flow.is_some(),
-            session.principal.voucher == Voucher::Flow,
-            "a flow's session is its own"
-        );
+        assert_eq!(session.flow.is_some(), session.voucher == Voucher::Flow, "a flow's session is its own");
         assert!(
             session.deferred.is_none() || !session.positions,
             "nothing overtakes in a session with positions"

@@ -52,7 +52,7 @@ impl Partition {
         }
         // Workers that took the session from each other would never write.
         let is_worked = is_worker && known.is_some_and(|session| session.owner().is_some());
-        if is_worked || known.is_some_and(|session| !session.principal.admits(&connect.principal)) {
+        if is_worked || known.is_some_and(|session| !session.identity().admits(&connect.principal)) {
             // Only its owner may take a session over; the present connection is not touched.
             let reply = Reply::ConnectRefused(ReasonCode::CLIENT_IDENTIFIER_NOT_VALID);
             self.state.reply(place, reply, effects);
@@ -137,7 +137,7 @@ impl Partition {
     ) -> SessionId {
         self.last_session = SessionId(self.last_session.0 + 1);
         let id = self.last_session;
-        let mut session = Session::new(id, client_id, own_identity(principal));
+        let mut session = Session::new(id, client_id, principal);
         session.durable = expiry != SessionExpiry::AtClose;
         session.expiry = expiry;
         session.presence = Presence::Offline { since: self.state.now };
@@ -154,7 +154,7 @@ impl Partition {
         if let Some((session, marks)) = self.sessions.get_mut(id) {
             session.epoch = epoch;
             if connect.principal.voucher != Voucher::Unsaid {
-                session.principal = own_identity(&connect.principal);
+                session.set_identity(&connect.principal);
             }
             session.receive_max = connect.receive_max.max(1);
             session.positions = session.flow.is_some() || (connect.positions && session.durable);
@@ -183,9 +183,4 @@ impl Partition {
         };
         self.state.reply(place, reply, effects);
     }
-}
-
-/// An identity that does not keep its entry in memory.
-fn own_identity(identity: &Identity) -> Identity {
-    Identity { name: identity.name.copied(), voucher: identity.voucher, issuer: identity.issuer.copied() }
 }

@@ -710,7 +710,7 @@ fn purge_of_a_removed_user_spares_a_session_that_is_now_another_principals() {
     group.connect("c", 1);
     let purge = |principal| Command::PurgeOwned { client_id: text("c"), principal };
     assert_eq!(replies(&group.one(purge(text("removed")))), [Reply::refused(NO_SESSION)]);
-    let principal = group.machine.sessions.by_client("c").unwrap().principal.name.clone();
+    let principal = group.machine.sessions.by_client("c").unwrap().identity().name;
     group.one(purge(principal));
     assert_eq!(group.machine.counts().sessions, 0);
 }
