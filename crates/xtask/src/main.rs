@@ -20,6 +20,7 @@ mod markdown;
 mod package;
 mod process;
 mod programs;
+mod speed;
 mod telemetry;
 mod test_run;
 mod tidy;
@@ -49,6 +50,9 @@ Usage: cargo xtask <task>
                  inject faults into real nodes and check the clients' histories (docs/operations/faults.md)
   faults --gaps [--beside NAME,...] [--rounds N] [--times N] [--report FILE]
                  measure how long a fault stalls publishers, side by side with another broker
+  speed RELEASE [--turns N] [WORKLOAD...]
+                 measure this build, or QUORATE_BIN, beside RELEASE, a binary of version 0.2.0; fails if a figure
+                 misses its floor (default: all workloads, 5 turns; docs/benchmarks.md)
   telemetry [PART...]
                  test the alerts and the Grafana dashboard against a real Prometheus and Alertmanager;
                  PART is rules, alerts or dashboard (default: all; docs/operations/telemetry.md)
@@ -85,6 +89,7 @@ fn run(arguments: &[String]) -> Result<()> {
         "fuzz",
         "interop",
         "faults",
+        "speed",
         "telemetry",
         "conformance",
         "deploy-check",
@@ -105,6 +110,7 @@ fn run(arguments: &[String]) -> Result<()> {
         "fuzz" => fuzz::run(&root, rest),
         "interop" => interop::run(&root, rest),
         "faults" => faults::run(&root, rest),
+        "speed" => speed::run(&root, rest),
         "telemetry" => telemetry::run(&root, rest),
         "conformance" => ci::conformance(&root, rest),
         "package" => package::run(&root, rest),
