@@ -42,17 +42,19 @@ impl Node {
         Ok(kilobytes * 1024)
     }
 
-    /// Bytes that the kernel holds for its MQTT clients.
+    /// Bytes that the kernel holds for its connected MQTT clients.
     ///
     /// # Errors
     /// When the process is gone.
     pub fn unsent_bytes(&self) -> Result<u64> {
+        const ESTABLISHED: &str = "01";
         let sockets = std::fs::read_to_string(format!("/proc/{}/net/tcp", self.pid))?;
         let port = format!(":{:04X}", self.mqtt_port);
         let queued = sockets.lines().filter_map(|line| {
             let mut columns = line.split_whitespace();
             columns.nth(1).filter(|local| local.ends_with(&port))?;
-            u64::from_str_radix(columns.nth(2)?.split_once(':')?.0, 16).ok()
+            columns.nth(1).filter(|state| *state == ESTABLISHED)?;
+            u64::from_str_radix(columns.next()?.split_once(':')?.0, 16).ok()
         });
         Ok(queued.sum())
     }
