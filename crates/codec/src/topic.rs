@@ -210,7 +210,10 @@ fn check_levels(topic: &[u8], max: usize) -> Result<(), TopicError> {
     if topic.len() < max {
         return Ok(());
     }
-    let levels = 1 + topic.iter().filter(|byte| **byte == b'/').count();
+    // A sum of bytes is vectorised eight times as wide as `count`.
+    let separators =
+        |chunk: &[u8]| chunk.iter().fold(0_u8, |sum, byte| sum.wrapping_add(u8::from(*byte == b'/')));
+    let levels = 1 + topic.chunks(u8::MAX.into()).map(separators).map(usize::from).sum::<usize>();
     if levels > max { Err(TopicError::Levels { levels, max }) } else { Ok(()) }
 }
 

@@ -344,7 +344,13 @@ impl Routing {
     ) {
         let draw = Draw::nth(self.me.0, self.handed_over.fetch_add(1, Ordering::Relaxed));
         // The match is of this moment, so no share group in it has lost a member.
-        self.matches(message.message.topic.as_str()).hand_over(self, message, draw, direct, forwards);
+        self.matches(message.message.topic.as_str()).hand_over(
+            self,
+            Arc::clone(message),
+            draw,
+            direct,
+            forwards,
+        );
     }
 
     /// Direct deliveries of a message that another node forwarded to this one, in order of the connections; how many are
@@ -356,7 +362,7 @@ impl Routing {
         out: &mut Vec<(ConnId, DirectDelivery)>,
     ) -> u64 {
         let before = out.len();
-        route_match::deliver(&self.local_matches(message.message.topic.as_str()), message, out);
+        route_match::deliver(&self.local_matches(message.message.topic.as_str()), Arc::clone(message), out);
         self.hold_off(from, before, out)
     }
 
@@ -447,7 +453,7 @@ impl Routing {
     /// each share group that has members here.
     pub fn own_deliveries(&self, message: &Arc<DirectMessage>, out: &mut Vec<(ConnId, DirectDelivery)>) {
         let found = self.matches(message.message.topic.as_str());
-        route_match::deliver(&found.local, message, out);
+        route_match::deliver(&found.local, Arc::clone(message), out);
         let draw = Draw::nth(self.me.0, self.handed_over.fetch_add(1, Ordering::Relaxed));
         let shares: Vec<TopicFilter> = found.shares.iter().map(|share| share.share.clone()).collect();
         shares::deliver(&self.share_members, message, &shares, draw, out);

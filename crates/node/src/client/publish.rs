@@ -173,6 +173,16 @@ impl Publishing {
         self.pending.is_empty() && self.answers.is_empty()
     }
 
+    /// Numbers mostly have no gaps, so the distance from the first one saves the search.
+    fn pending_mut(&mut self, number: PublishNumber) -> Option<&mut Pending> {
+        let distance = usize::try_from(number.checked_sub(self.pending.front()?.number)?).ok()?;
+        let at = match self.pending.get(distance) {
+            Some(publish) if publish.number == number => distance,
+            _ => self.pending.binary_search_by_key(&number, |publish| publish.number).ok()?,
+        };
+        self.pending.get_mut(at)
+    }
+
     fn next_number(&mut self) -> PublishNumber {
         self.last += 1;
         self.last
@@ -202,9 +212,9 @@ impl Client {
             None if context.pressure == Pressure::Full => out.dropped.push((DropReason::MemoryLow, 1)),
             None if self.gate.is_shut => out.dropped.push((DropReason::Fenced, 1)),
             None => match self.ruling(&publish, &topic, context, out, now) {
-                Ruling::Take(_) => self.publish_at_most_once(&publish, topic, context, out),
+                Ruling::Take(_) => self.publish_at_most_once(publish, topic, context, out),
                 Ruling::Refuse(_, reason) => out.dropped.push((reason, 1)),
-                Ruling::Divert(_, letter) => self.publish_at_most_once(&letter.0, letter.1, context, out),
+                Ruling::Divert(_, letter) => self.publish_at_most_once(letter.0, letter.1, context, out),
             },
             Some(token) => self.route_or_hold(publish, topic, token, context, out, now),
         }
@@ -243,9 +253,7 @@ impl Client {
     /// A partition has applied or refused a publish.
     pub(super) fn publish_applied(&mut self, number: Durable<PublishNumber>, outcome: PublishOutcome) {
         // Publishes of QoS 0 that were to be retained have a number but nobody who waits for it.
-        let pending = &mut self.publishing.pending;
-        let Ok(at) = pending.binary_search_by_key(number.get(), |publish| publish.number) else { return };
-        let Some(publish) = pending.get_mut(at) else { return };
+        let Some(publish) = self.publishing.pending_mut(*number.get()) else { return };
         assert!(publish.outstanding > 0, "a partition answers a publish once");
         publish.outstanding -= 1;
         publish.proof = Some(number);
@@ -301,7 +309,7 @@ impl Client {
             let Pending { number, token, proof, rejected, direct, reason, needed, was_taken, words, .. } =
                 first;
             let rejected = rejected.or_else(|| self.refused_before(&token));
-            let handed_over = self.hand_over(direct.as_ref().filter(|_| rejected.is_none()), context, out);
+            let handed_over = self.hand_over(direct.filter(|_| rejected.is_none()), context, out);
             let reason = match rejected.unwrap_or(reason) {
                 refusal if refusal.is_failure() && was_taken => ReasonCode::SUCCESS,
                 reason => reason,
@@ -343,7 +351,7 @@ impl Client {
 
     fn publish_at_most_once(
         &mut self,
-        publish: &Publish,
+        publish: Publish,
         topic: TopicName,
         context: &Context<'_>,
         out: &mut ClientOutput,
@@ -365,7 +373,7 @@ impl Client {
             out.requests.push(ClientRequest::Publish { number, targets: vec![(group, command)], retain });
         }
         if route.has_direct(QoS::AtMostOnce) {
-            self.hand_over(Some(&(route, Arc::new(DirectMessage::new(message)))), context, out);
+            self.hand_over(Some((route, Arc::new(DirectMessage::new(message)))), context, out);
         }
     }
 
@@ -435,8 +443,7 @@ impl Client {
             Ok(identifier) => identifier,
             Err(reason) => return self.refuse_in_order(token, reason),
         };
-        let publish = &publish;
-        match self.errand_in(publish, &topic, &token) {
+        match self.errand_in(&publish, &topic, &token) {
             Some(Ok(errand)) => return self.run_errand(errand, token, context, out),
             Some(Err(reason)) => return self.refuse_in_order(token, reason),
             None => {}
@@ -444,18 +451,18 @@ impl Client {
         if is_read_only(topic.as_str()) {
             return self.refuse_in_order(token, ReasonCode::NOT_AUTHORIZED);
         }
-        if takes_none(context) && !may_be_repeated(publish, &token) {
+        if takes_none(context) && !may_be_repeated(&publish, &token) {
             return self.refuse_in_order(token, ReasonCode::QUOTA_EXCEEDED);
         }
         let ruling = if self.is_transient() && token.is_repeated() {
             // Its answer is that of the first.
             Ruling::Take(token.qos())
         } else {
-            self.ruling(publish, &topic, context, out, now)
+            self.ruling(&publish, &topic, context, out, now)
         };
         let is_told = self.connection.version() == ProtocolVersion::V5
             || context.policy.denied_v3() != DeniedV3::Acknowledge;
-        let may_be_taken = is_told && !self.is_transient() && may_be_repeated(publish, &token);
+        let may_be_taken = is_told && !self.is_transient() && may_be_repeated(&publish, &token);
         match ruling {
             Ruling::Take(qos) => {
                 let message = self.message(publish, topic, qos);
@@ -467,7 +474,7 @@ impl Client {
                 self.answer_in_order(token, None);
             }
             Ruling::Divert(reason, letter) => {
-                let message = self.message(&letter.0, letter.1, token.qos());
+                let message = self.message(letter.0, letter.1, token.qos());
                 self.route_acknowledged((message, None), token, is_told.then_some(reason), context, out);
             }
         }
@@ -573,7 +580,7 @@ impl Client {
                     // A fenced node does not get here: see `holds_back`.
                     let direct =
                         route.has_direct(message.qos).then(|| (route, Arc::new(DirectMessage::new(message))));
-                    let ack = Ack::HandedOver(self.hand_over(direct.as_ref(), context, out));
+                    let ack = Ack::HandedOver(self.hand_over(direct, context, out));
                     return acknowledge(&mut self.connection, number, token, &ack, reason, None);
                 }
                 let outstanding = targets.len();
@@ -659,7 +666,7 @@ impl Client {
     /// Hands a message to its direct receivers, on this node and on others.
     fn hand_over(
         &mut self,
-        direct: Option<&(Arc<RouteMatch>, Arc<DirectMessage>)>,
+        direct: Option<(Arc<RouteMatch>, Arc<DirectMessage>)>,
         context: &Context<'_>,
         out: &mut ClientOutput,
     ) -> HandedOver {
@@ -675,7 +682,7 @@ impl Client {
         HandedOver(())
     }
 
-    fn message(&self, publish: &Publish, topic: TopicName, qos: QoS) -> Message {
+    fn message(&self, publish: Publish, topic: TopicName, qos: QoS) -> Message {
         let properties = publish.properties.as_deref();
         Message {
             topic,
@@ -684,7 +691,7 @@ impl Client {
             expiry_s: properties.and_then(|properties| properties.message_expiry_s),
             publisher: self.client_hash,
             properties: properties.map(encode_properties).unwrap_or_default(),
-            payload: publish.payload.clone(),
+            payload: publish.payload,
         }
     }
 }

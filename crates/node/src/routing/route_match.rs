@@ -84,34 +84,34 @@ impl RouteMatch {
     pub fn hand_over(
         &self,
         routing: &Routing,
-        message: &Arc<DirectMessage>,
+        message: Arc<DirectMessage>,
         draw: Draw,
         direct: &mut Vec<(ConnId, DirectDelivery)>,
         forwards: &mut Vec<(NodeId, PeerMessage)>,
     ) -> u64 {
         let nodes = self.other_nodes(message.message.qos);
-        forwards.extend(nodes.map(|node| (node, PeerMessage::Forward(Arc::clone(message)))));
+        forwards.extend(nodes.map(|node| (node, PeerMessage::Forward(Arc::clone(&message)))));
+        let shared = (!self.shares.is_empty()).then(|| Arc::clone(&message));
         deliver(&self.local, message, direct);
-        shares::dispatch(&routing.share_members, &self.shares, message, draw, direct, forwards)
+        shared.map_or(0, |message| {
+            shares::dispatch(&routing.share_members, &self.shares, &message, draw, direct, forwards)
+        })
     }
 }
 
 /// The direct deliveries of a message to connections of this node, in order of the connections; not those by shares.
 pub(super) fn deliver(
     local: &[LocalMatch],
-    message: &Arc<DirectMessage>,
+    message: Arc<DirectMessage>,
     out: &mut Vec<(ConnId, DirectDelivery)>,
 ) {
-    for matched in local {
-        let Some(granted) = matched.granted_to(message.message.publisher) else { continue };
-        let mut granted = granted;
-        if matched.durable && granted.qos.min(message.message.qos) != QoS::AtMostOnce {
-            // The session's partition delivers it, and knows nothing of what this adds.
-            let Some(further) = &granted.further else { continue };
-            granted = further;
-        }
-        out.push((matched.conn, granted.delivery(message)));
-    }
+    let Message { publisher, qos, .. } = message.message;
+    let mut all =
+        local.iter().filter_map(|matched| Some((matched.conn, matched.granted_directly(publisher, qos)?)));
+    // The last one takes the caller's reference: counting references is a tenth of a direct message's cost.
+    let Some((last_conn, last)) = all.next_back() else { return };
+    out.extend(all.map(|(conn, granted)| (conn, granted.delivery(Arc::clone(&message)))));
+    out.push((last_conn, last.delivery(message)));
 }
 
 /// One connection of this node with all of its subscriptions that match a topic, taken together.
@@ -172,6 +172,17 @@ impl LocalMatch {
         Some(LocalMatch { conn: first.conn, client: first.client, durable: first.durable, others, own })
     }
 
+    /// As [`LocalMatch::granted_to`], without what its partition delivers.
+    fn granted_directly(&self, publisher: u64, qos: QoS) -> Option<&Granted> {
+        let granted = self.granted_to(publisher)?;
+        // The session's partition knows nothing of what `further` adds.
+        if self.durable && granted.qos.min(qos) != QoS::AtMostOnce {
+            granted.further.as_deref()
+        } else {
+            Some(granted)
+        }
+    }
+
     /// What the connection is to receive of a message by `publisher`.
     fn granted_to(&self, publisher: u64) -> Option<&Granted> {
         if publisher != self.client {
@@ -201,12 +212,12 @@ impl Granted {
         Some(all)
     }
 
-    pub(super) fn delivery(&self, message: &Arc<DirectMessage>) -> DirectDelivery {
+    pub(super) fn delivery(&self, message: Arc<DirectMessage>) -> DirectDelivery {
         DirectDelivery {
             qos: self.qos.min(message.message.qos),
             retain: message.message.retain && self.retain_as_published,
             identifiers: self.identifiers.clone(),
-            message: Arc::clone(message),
+            message,
             is_compact: false,
         }
     }

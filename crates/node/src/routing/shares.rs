@@ -186,7 +186,7 @@ pub(super) fn matches(
 
 /// A member's other subscriptions have nothing to do with its share.
 fn delivery(member: &LocalSubscription, message: &Arc<DirectMessage>) -> (ConnId, DirectDelivery) {
-    (member.conn, Granted::by(member).delivery(message))
+    (member.conn, Granted::by(member).delivery(Arc::clone(message)))
 }
 
 /// Gives a message to one member of each of these groups that has it from memory. Returns how many have no such member any more.

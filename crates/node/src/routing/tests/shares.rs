@@ -44,7 +44,7 @@ fn shared_and_plain_subscription_of_one_connection_are_separate() {
     routing.apply_local(ConnId(1), add("$share/g/t/a", ZERO, "id2", 1));
     let mut direct = Vec::new();
     let found = routing.matches("t/a");
-    found.hand_over(&routing, &message("t/a", ZERO, false, NOBODY), Draw(0), &mut direct, &mut Vec::new());
+    found.hand_over(&routing, message("t/a", ZERO, false, NOBODY), Draw(0), &mut direct, &mut Vec::new());
     let identifiers: Vec<_> = direct.iter().map(|(_, one)| one.identifiers.clone()).collect();
     assert_eq!(identifiers, [vec![1], vec![2]]);
 }
@@ -61,7 +61,7 @@ fn partition_of_a_group_counts_for_qos_1_only() {
     assert!(found.has_direct(ZERO) && !found.has_direct(ONE));
     let taken = |qos| {
         let (mut direct, mut forwards) = (Vec::new(), Vec::new());
-        found.hand_over(&routing, &message("t/a", qos, false, NOBODY), Draw(0), &mut direct, &mut forwards);
+        found.hand_over(&routing, message("t/a", qos, false, NOBODY), Draw(0), &mut direct, &mut forwards);
         direct.len() + forwards.len()
     };
     assert_eq!((taken(ZERO), taken(ONE)), (1, 0));
@@ -95,7 +95,7 @@ fn qos_1_message_from_memory_reaches_members_of_qos_0_only() {
         let mut seen = [BTreeSet::new(), BTreeSet::new()];
         for n in 0..12 {
             let (mut here, mut forwarded) = (Vec::new(), Vec::new());
-            found.hand_over(&routing, &message, Draw::nth(5, n), &mut here, &mut Vec::new());
+            found.hand_over(&routing, Arc::clone(&message), Draw::nth(5, n), &mut here, &mut Vec::new());
             let share = [filter("$share/g/t/#")];
             routing.forwarded_share_deliveries(NodeId(2), &message, &share, Draw::nth(5, n), &mut forwarded);
             for (seen, got) in seen.iter_mut().zip([here, forwarded]) {
@@ -123,7 +123,7 @@ fn member_is_drawn_from_those_that_are_there_at_hand_over_with_the_qos_they_have
     let receivers = |qos| {
         let (message, mut direct) = (message("t/a", qos, false, NOBODY), Vec::new());
         for draw in [0, u64::MAX / 2, u64::MAX] {
-            found.hand_over(&routing, &message, Draw(draw), &mut direct, &mut Vec::new());
+            found.hand_over(&routing, Arc::clone(&message), Draw(draw), &mut direct, &mut Vec::new());
         }
         direct.iter().map(|(conn, _)| conn.0).collect::<Vec<_>>()
     };
@@ -140,7 +140,10 @@ fn group_whose_last_member_left_or_raised_its_qos_is_counted() {
     routing.apply_local(ConnId(2), add(shares[1], ONE, "", 2));
     for (qos, deserted) in [(ZERO, 1), (ONE, 2)] {
         let (message, mut here, mut there) = (message("t/a", qos, false, NOBODY), Vec::new(), Vec::new());
-        assert_eq!(found.hand_over(&routing, &message, Draw(0), &mut here, &mut Vec::new()), deserted);
+        assert_eq!(
+            found.hand_over(&routing, Arc::clone(&message), Draw(0), &mut here, &mut Vec::new()),
+            deserted
+        );
         let drops =
             routing.forwarded_share_deliveries(NodeId(2), &message, &shares.map(filter), Draw(0), &mut there);
         assert_eq!(drops, ShareDrops { early: 0, deserted });
@@ -176,7 +179,7 @@ fn many_groups_for_one_node_go_in_several_frames() {
     }
     let mut forwards = Vec::new();
     let message = message("t/a", ZERO, false, NOBODY);
-    routing.matches("t/a").hand_over(&routing, &message, Draw(7), &mut Vec::new(), &mut forwards);
+    routing.matches("t/a").hand_over(&routing, Arc::clone(&message), Draw(7), &mut Vec::new(), &mut forwards);
     let counts: Vec<usize> = forwards
         .iter()
         .map(|(_, message)| match message {
