@@ -169,6 +169,10 @@ pub const SEND_WINDOW_BYTES: usize = 2 * ENTRY_BYTES_MAX;
 /// How many times its own size a shared payload may keep in memory, as part of a frame of deliveries. A log entry has the same ratio at worst.
 pub const PINNED_FRAME_RATIO_MAX: usize = 4;
 
+/// Replies with more subscriptions than this part of a send window holds, usually 16 KiB, are left to their receiver's replica.
+/// Sending so few takes less time than a follower may need to catch up.
+pub const REPORTED_LISTS_PER_WINDOW: usize = 128;
+
 /// Deliveries of this size have a send window of their own, so that telemetry does not wait behind firmware.
 pub const LARGE_DELIVERY_BYTES_MIN: usize = 16 * 1024;
 

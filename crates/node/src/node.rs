@@ -33,6 +33,7 @@ mod parts;
 mod peers;
 mod placement;
 mod replicas;
+mod reports;
 mod retained;
 mod retained_bounds;
 mod retained_flush;
@@ -490,7 +491,7 @@ impl Node {
         }
         self.groups.tick(heartbeat, now);
         let reviews = self.tick_rest(now);
-        self.streams.values_mut().for_each(NodeStream::hurry);
+        self.streams.values_mut().for_each(NodeStream::tick);
         self.tick_local_routes(now);
         self.tick_route_sweep();
         self.tick_lease(heartbeat != Heartbeat::None, beat_period, now);

@@ -46,7 +46,8 @@ pub struct Piece {
 /// What the leader of a group says of a stream into it.
 #[derive(Debug, PartialEq)]
 pub struct Report {
-    /// The replies are those after this command; `None` when the leader does not say.
+    /// The replies are those after this command; `None` when the leader does not say. If it equals `applied`, the leader has left
+    /// them out on purpose, and the sender's own replica has them.
     pub after: Option<StreamSeq>,
     /// Last applied.
     pub applied: StreamSeq,
@@ -58,6 +59,8 @@ pub struct Report {
 #[derive(Debug)]
 pub struct NodeStream<Op> {
     applied: u64,
+    /// If above `applied`: the commands up to here are applied too, and their replies are awaited from this node's replica.
+    reported: u64,
     sent: u64,
     /// The last command that is worth a piece of its own. Later ones leave with the next piece.
     due: u64,
@@ -73,6 +76,7 @@ impl<Op> Default for NodeStream<Op> {
     fn default() -> Self {
         NodeStream {
             applied: 0,
+            reported: 0,
             sent: 0,
             due: 0,
             copies: Budget::default(),
@@ -148,6 +152,19 @@ impl<Op> NodeStream<Op> {
         self.sent = self.applied;
     }
 
+    /// The last command whose reply is awaited from this node's replica.
+    pub fn awaits_replica(&self) -> Option<StreamSeq> {
+        (self.reported > self.applied).then_some(StreamSeq(self.reported))
+    }
+
+    /// Lets all commands leave, and asks the leader for the replies that this node's replica still lacks.
+    pub fn tick(&mut self) {
+        self.hurry();
+        if std::mem::take(&mut self.reported) > self.applied {
+            self.rewind();
+        }
+    }
+
     /// The next piece for `leader`, if there is something to send. A change of leader goes back.
     pub fn next_piece(&mut self, leader: NodeId, now: Duration) -> Option<Piece> {
         if now < self.hold_until {
@@ -186,12 +203,17 @@ impl<Op> NodeStream<Op> {
     /// The leader reports how far the stream is applied: gives back what each of those commands was for,
     /// with its reply. This is where the proof of durability is made. If the replies begin beyond what is
     /// known here, a report is lost or late, and with it what may be refusals. Then nothing is given back, and the commands are sent
-    /// again: the leader answers with all that it has to say of them.
+    /// again: the leader answers with all that it has to say of them. If it has left the replies out on purpose, the stream
+    /// [awaits the replica](NodeStream::awaits_replica) instead.
     pub fn applied_to(&mut self, report: Report, now: Duration) -> Vec<Durable<(Op, Option<Reply>)>> {
         let Report { after, applied, replies } = report;
         let mut done = Vec::new();
         if after.is_some_and(|after| after.0 > self.applied) {
-            self.rewind();
+            if after == Some(applied) || self.awaits_replica().is_some() {
+                self.reported = self.reported.max(applied.0);
+            } else {
+                self.rewind();
+            }
             return done;
         }
         let mut replies = replies.into_iter().peekable();
@@ -364,7 +386,24 @@ struct IntakeStream {
     confirmed: u64,
     /// The sender was told of everything applied up to here.
     notified: u64,
+    /// It has sent commands again, and has not been answered since.
+    asks_again: bool,
     via: NodeId,
+}
+
+/// What the sender of a stream has not been told yet.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct News {
+    /// The stream.
+    pub stream: StreamId,
+    /// The node to tell.
+    pub via: NodeId,
+    /// It was told up to here.
+    pub after: StreamSeq,
+    /// Last applied.
+    pub applied: StreamSeq,
+    /// It has asked again, so it must get the replies themselves.
+    pub asks_again: bool,
 }
 
 /// What happened to an offered piece.
@@ -396,6 +435,7 @@ impl Intake {
             queue: VecDeque::new(),
             confirmed: 0,
             notified: piece.confirmed.0,
+            asks_again: false,
             via,
         });
         entry.via = via;
@@ -404,6 +444,7 @@ impl Intake {
             return Offer::Gap(StreamSeq(entry.next));
         }
         // What comes again was perhaps sent because the answer was lost.
+        entry.asks_again |= piece.first.0 <= entry.notified;
         entry.notified = entry.notified.min(piece.first.0.saturating_sub(1));
         let known = usize::try_from(entry.next - piece.first.0).unwrap_or(usize::MAX);
         let mut taken = Offer::Known;
@@ -474,17 +515,19 @@ impl Intake {
         segments
     }
 
-    /// Streams whose sender has not been told of everything that `applied` says is applied: stream, node to tell, told
-    /// up to, applied up to. Counts as told from now on.
-    pub fn take_news(
-        &mut self,
-        applied: impl Fn(StreamId) -> StreamSeq,
-    ) -> Vec<(StreamId, NodeId, StreamSeq, StreamSeq)> {
+    /// Streams whose sender has not been told of everything that `applied` says is applied. Counts as told from now on.
+    pub fn take_news(&mut self, applied: impl Fn(StreamId) -> StreamSeq) -> Vec<News> {
         let mut news = Vec::new();
         for (stream, entry) in &mut self.streams {
             let now_applied = applied(*stream);
             if now_applied.0 > entry.notified {
-                news.push((*stream, entry.via, StreamSeq(entry.notified), now_applied));
+                news.push(News {
+                    stream: *stream,
+                    via: entry.via,
+                    after: StreamSeq(entry.notified),
+                    applied: now_applied,
+                    asks_again: std::mem::take(&mut entry.asks_again),
+                });
                 entry.notified = now_applied.0;
             }
         }

@@ -47,6 +47,7 @@ marks! {
     NodeDeclaredDead, "node-declared-dead", "control gave a node up";
     NewIncarnation, "new-incarnation", "a node that was given up began anew without a restart";
     StreamRewound, "stream-rewound", "a leader refused a piece of a stream, which went back";
+    RepliesLeftOut, "replies-left-out", "a leader left large replies to their receiver's replica";
     Prefetched, "prefetched", "a node asked for messages beyond the window of a client";
     RouteChecked, "route-checked", "a node asked a partition to check a route that was announced early";
     RetainedFetched, "retained-fetched", "a retained message exceeded a page, and was fetched for a durable session";

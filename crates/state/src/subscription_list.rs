@@ -76,6 +76,12 @@ impl SubscriptionList {
         self.0.as_ref().map_or(0, |items| items.starts.len())
     }
 
+    /// Bytes that they take when encoded.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.0.as_ref().map_or(0, |items| items.bytes.len())
+    }
+
     /// Whether there are none.
     #[must_use]
     pub fn is_empty(&self) -> bool {

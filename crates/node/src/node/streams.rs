@@ -1,8 +1,8 @@
 //! Moving streams: from this node and from the outboxes of the groups it leads, to the leaders of groups; and the
 //! leader's side of both.
 //!
-//! Owns: who is sent what, and what is told back. Does not: hold the queues; see `stream`.
-//! Invariants: only a leading group takes commands; what a sender is told comes from the applied state.
+//! Owns: who is sent what. Does not: hold the queues, or tell what is applied; see `stream` and `reports`.
+//! Invariants: only a leading group takes commands.
 //! See: docs/decisions/0007-streams-and-outbox.md.
 
 use core::ops::RangeInclusive;
@@ -10,7 +10,6 @@ use core::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_state::command::{Command, LeaderCommand};
-use quorate_state::control::REPLIES_AFTER_LEVEL;
 use quorate_state::{CONTROL, GroupId, Incarnation, NodeId, OutboxItem, StreamId, StreamSeq};
 
 use super::Node;
@@ -19,11 +18,11 @@ use crate::action::{Action, Note};
 use crate::consensus::group::Group;
 use crate::peer::PeerMessage;
 use crate::send_windows::Traffic;
-use crate::stream::{NodeStream, Offer, OutboxStream, Piece, Report, SEND_BYTES_MAX};
+use crate::stream::{NodeStream, Offer, OutboxStream, Piece, SEND_BYTES_MAX};
 
 impl Node {
     /// This node's stream identity.
-    fn stream_id(&self) -> StreamId {
+    pub(super) fn stream_id(&self) -> StreamId {
         StreamId::Node(self.id, self.incarnation)
     }
 
@@ -316,57 +315,6 @@ impl Node {
         };
         if let Some((expected, leader)) = reject {
             self.send(from, PeerMessage::StreamReject { group: id, stream, expected, leader });
-        }
-    }
-
-    /// As leader: tells the senders of streams what is applied.
-    pub(super) fn tell_applied(&mut self, id: GroupId) {
-        let says_after = self.control().is_some_and(|control| control.level() >= REPLIES_AFTER_LEVEL);
-        let Some((leading, machine)) = self.groups.get_mut(&id).and_then(Group::leading_and_machine) else {
-            return;
-        };
-        let news = leading.intake.take_news(|stream| machine.stream_applied(stream));
-        let told: Vec<(NodeId, PeerMessage)> = news
-            .into_iter()
-            .map(|(stream, via, after, applied)| {
-                let replies = machine.stream_replies(stream, after);
-                let after = says_after.then_some(after);
-                (via, PeerMessage::StreamApplied { group: id, stream, after, applied, replies })
-            })
-            .collect();
-        for (via, message) in told {
-            match message {
-                PeerMessage::StreamApplied { stream: StreamId::Node(..), .. } if id != CONTROL => {
-                    self.send_mirrored(id, via, message);
-                }
-                _ => self.send(via, message),
-            }
-        }
-    }
-
-    pub(super) fn stream_applied(
-        &mut self,
-        from: NodeId,
-        group: GroupId,
-        stream: StreamId,
-        report: Report,
-        now: Duration,
-    ) {
-        match stream {
-            StreamId::Group(source) => {
-                if let Some(outbox) = self.outboxes.get_mut(&(source, group)) {
-                    outbox.applied_to(report.applied, now);
-                }
-            }
-            StreamId::Node(..) if stream == self.stream_id() => {
-                self.leader_hints.insert(group, from);
-                let Some(sender) = self.streams.get_mut(&group) else { return };
-                for done in sender.applied_to(report, now) {
-                    self.op_done(group, done, now);
-                }
-            }
-            // An earlier incarnation of this node: nobody waits any more.
-            StreamId::Node(..) => {}
         }
     }
 

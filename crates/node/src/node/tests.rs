@@ -39,6 +39,7 @@ mod pulls;
 mod quiet;
 mod refused;
 mod replay;
+mod reports;
 mod rest;
 mod retained;
 mod retained_flush;

@@ -121,6 +121,7 @@ impl Node {
             self.stop(&reason);
         }
         self.note_leadership(now);
+        self.read_awaited_replies(now);
         if !self.turn.notes.is_empty() {
             self.actions.extend(self.turn.notes.drain(..).map(Action::Note));
         }

@@ -95,10 +95,32 @@ fn news_told_once_and_again_after_link_reset() {
     let piece = pushed(4).next_piece(LEADER, NOW).unwrap();
     intake.offer(stream(), piece, StreamSeq(0), OTHER);
     let applied = |_| StreamSeq(4);
-    assert_eq!(intake.take_news(applied), [(stream(), OTHER, StreamSeq(0), StreamSeq(4))]);
+    let news =
+        News { stream: stream(), via: OTHER, after: StreamSeq(0), applied: StreamSeq(4), asks_again: false };
+    assert_eq!(intake.take_news(applied), [news]);
     assert_eq!(intake.take_news(applied), []);
     intake.forget_told(OTHER);
-    assert_eq!(intake.take_news(applied).len(), 1);
+    assert_eq!(intake.take_news(applied), [news]);
+    intake.offer(stream(), pushed(4).next_piece(LEADER, NOW).unwrap(), StreamSeq(4), OTHER);
+    assert_eq!(intake.take_news(applied), [News { asks_again: true, ..news }]);
+}
+
+#[test]
+fn replies_that_are_left_out_are_awaited_until_the_next_tick_and_never_taken_for_success() {
+    let report = |after, applied| Report {
+        after: Some(StreamSeq(after)),
+        applied: StreamSeq(applied),
+        replies: vec![],
+    };
+    let mut sender = pushed(4);
+    sender.next_piece(LEADER, NOW).unwrap();
+    assert!(
+        sender.applied_to(report(2, 2), NOW).is_empty() && sender.applied_to(report(2, 3), NOW).is_empty()
+    );
+    assert_eq!((sender.awaits_replica(), sender.next_piece(LEADER, NOW)), (Some(StreamSeq(3)), None));
+    sender.tick();
+    assert_eq!(sender.awaits_replica(), None);
+    assert_eq!(sender.next_piece(LEADER, NOW).unwrap().first, StreamSeq(1));
 }
 
 #[test]

@@ -403,6 +403,9 @@ impl World {
                 self.history.marks.hit(Mark::MessageRepeated)
             }
             PeerMessage::Pull(..) => self.history.marks.hit(Mark::Pulled),
+            PeerMessage::StreamApplied { after, applied, .. } if *after == Some(*applied) => {
+                self.history.marks.hit(Mark::RepliesLeftOut)
+            }
             PeerMessage::StreamReject { .. } => self.history.marks.hit(Mark::StreamRewound),
             PeerMessage::StreamAppend { commands, .. } => {
                 for command in commands {
