@@ -137,6 +137,7 @@ impl Run {
                     expiry_s: None,
                     forwarded: &[],
                     payload,
+                    missing_bytes: 0,
                 };
                 let _ = self.connection.deliver(&delivery);
             }

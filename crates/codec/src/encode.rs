@@ -93,19 +93,20 @@ pub fn encode_publish(
     version: ProtocolVersion,
     out: &mut BytesMut,
 ) -> Result<(), EncodeError> {
-    publish.write(version, publish.payload, out)
+    publish.write(version, 0, out)
 }
 
-/// As [`encode_publish`], but stops before the payload, which the caller must send next.
+/// As [`encode_publish`], for a payload that goes on for `following_bytes` more. The caller must send them next.
 ///
 /// # Errors
 /// Those of [`encode_publish`].
 pub fn encode_publish_head(
     publish: &PublishParts<'_>,
+    following_bytes: usize,
     version: ProtocolVersion,
     out: &mut BytesMut,
 ) -> Result<(), EncodeError> {
-    publish.write(version, &[], out)
+    publish.write(version, following_bytes, out)
 }
 
 /// Size of a packet as [`encode`] writes it, fixed header included, in bytes.

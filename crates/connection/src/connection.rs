@@ -11,7 +11,7 @@
 use core::time::Duration;
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use quorate_codec::{
     Ack, Connect, DecodeError, Disconnect, Packet, PacketId, ProtocolVersion, Publish, PublishQoS, QoS,
     ReasonCode, Role, SubAck, Subscribe, Text, Thin, ThinDeque, TopicName, UnsubAck, Unsubscribe,
@@ -19,21 +19,22 @@ use quorate_codec::{
 
 use crate::close::{CloseCause, Ending, Explanation, disconnect, rule_of};
 use crate::config::Config;
-use crate::delivery::{Delivery, NotSent, parts};
+use crate::delivery::NotSent;
 use crate::flow_control::{Awaits, Inbound, Outbound, PublishToken};
 use crate::handshake;
 use crate::keep_alive::KeepAlive;
-use crate::limits::{CONNECT_HEAD_BYTES, OUTPUT_PIECE_BYTES, SHARED_PAYLOAD_BYTES_MIN};
+use crate::limits::{CONNECT_HEAD_BYTES, OUTPUT_PIECE_BYTES};
 use crate::observer::{Observer, PacketRecord};
 use crate::output::Output;
 use crate::timer::{Timer, TimerTable};
-use crate::topic_alias::{InboundAliases, Naming, OutboundAliases};
+use crate::topic_alias::{InboundAliases, OutboundAliases};
 use crate::traffic::Traffic;
 pub use auth::AuthStep;
 use auth::Exchange;
 
 mod auth;
 mod deadlines;
+mod deliver;
 
 /// What the client wants.
 #[derive(Debug)]
@@ -307,6 +308,10 @@ impl Connection {
     fn handle_packet(&mut self, packet: Packet) {
         match packet {
             Packet::Publish(publish) => self.handle_publish(publish),
+            // It answers a copy from an earlier connection. If it counted, the session would drop the payload that is still missing.
+            Packet::PubAck(ack) | Packet::PubRec(ack) if self.output.incomplete() == Some(ack.packet_id) => {
+                self.outbound.count_unknown();
+            }
             Packet::PubAck(ack) => self.handle_puback(ack.packet_id),
             Packet::PubRec(ack) => self.handle_pubrec(ack.packet_id, ack.reason),
             Packet::PubRel(ack) => self.events.push_back(Event::Release(ack.packet_id)),
@@ -446,7 +451,7 @@ impl Connection {
         self.events.capacity()
     }
 
-    /// All bytes for the client. The caller takes out what it has written.
+    /// All bytes for the client that are [ready](Connection::has_output). The caller takes out what it has written.
     pub fn output(&mut self) -> &mut BytesMut {
         self.output.front(usize::MAX)
     }
@@ -466,9 +471,14 @@ impl Connection {
         self.output.end().reserve(bytes);
     }
 
-    /// Bytes for the client that are not written yet.
+    /// Bytes for the client that are not written yet, with those of a payload that are still missing.
     pub fn output_bytes(&self) -> usize {
         self.output.len()
+    }
+
+    /// Whether something can be written now. Nothing passes a payload whose end is missing, not even after the connection's end.
+    pub fn has_output(&self) -> bool {
+        self.output.ready_len() > 0
     }
 
     /// Whether the connection is over: write what is left, then close the socket.
@@ -651,61 +661,6 @@ impl Connection {
         NotSent::Closed
     }
 
-    /// Sends a message.
-    ///
-    /// # Errors
-    /// [`NotSent`], and nothing was sent.
-    pub fn deliver(&mut self, delivery: &Delivery<'_>) -> Result<(), NotSent> {
-        if self.phase != Phase::Open {
-            return Err(NotSent::Closed);
-        }
-        if let Some(packet_id) = delivery.qos.packet_id() {
-            if self.outbound.awaits(packet_id).is_some() {
-                return Err(self.identifier_in_use());
-            }
-            if self.outbound.room() == 0 {
-                return Err(NotSent::WindowFull);
-            }
-        }
-        let mut naming = self.outbound_aliases.naming(delivery.topic);
-        if !self.write_publish(delivery, naming) {
-            // Setting an alias takes more bytes than the name alone.
-            if !matches!(naming, Naming::Set(_)) || !self.write_publish(delivery, Naming::Name) {
-                return Err(NotSent::TooLarge);
-            }
-            naming = Naming::Name;
-        }
-        if let Naming::Set(alias) = naming {
-            self.outbound_aliases.set(delivery.topic, alias);
-        }
-        match delivery.qos {
-            PublishQoS::AtMostOnce => {}
-            PublishQoS::AtLeastOnce(packet_id) => self.outbound.begin(packet_id, Awaits::PubAck),
-            PublishQoS::ExactlyOnce(packet_id) => self.outbound.begin(packet_id, Awaits::PubRec),
-        }
-        Ok(())
-    }
-
-    /// Whether the PUBLISH was written: one that the client is too small for is not [MQTT-3.1.2-24].
-    fn write_publish(&mut self, delivery: &Delivery<'_>, naming: Naming) -> bool {
-        let parts = parts(delivery, naming);
-        let before = self.output.len();
-        let shared = Some(delivery.payload).filter(|payload| payload.len() >= SHARED_PAYLOAD_BYTES_MIN);
-        let written = match shared {
-            Some(_) => quorate_codec::encode_publish_head(&parts, self.version, self.output.end()),
-            None => quorate_codec::encode_publish(&parts, self.version, self.output.end()),
-        };
-        let kept = self.keep_if_it_fits(before, written.is_ok(), shared);
-        if kept {
-            self.traffic.publishes_out += 1;
-            self.traffic.publish_bytes_out += delivery.payload.len() as u64;
-            if let Some(observer) = &mut self.observer {
-                observer.note_delivery(delivery, self.output.len() - before);
-            }
-        }
-        kept
-    }
-
     /// Sends SUBACK [MQTT-3.8.4-1], [MQTT-3.8.4-6].
     pub fn suback(&mut self, packet_id: PacketId, reasons: Vec<ReasonCode>) {
         let (reason_string, user_properties) = (None, Vec::new());
@@ -822,22 +777,19 @@ impl Connection {
     fn write(&mut self, packet: &Packet) -> bool {
         let before = self.output.len();
         let written = quorate_codec::encode(packet, self.version, self.output.end()).is_ok();
-        let kept = self.keep_if_it_fits(before, written, None);
+        let kept = self.keep_if_it_fits(before, written, 0);
         if let Some(observer) = self.observer.as_mut().filter(|_| kept) {
             observer.note(false, packet, self.output.len() - before);
         }
         kept
     }
 
-    /// Completes the packet that begins at `before` with its `shared` payload, or takes it back.
-    fn keep_if_it_fits(&mut self, before: usize, written: bool, shared: Option<&Bytes>) -> bool {
+    /// Counts the packet that begins at `before` and has `following_bytes` still to be added, or takes it back.
+    fn keep_if_it_fits(&mut self, before: usize, written: bool, following_bytes: usize) -> bool {
         let copied = self.output.len() - before;
-        let bytes = u32::try_from(copied + shared.map_or(0, Bytes::len)).unwrap_or(u32::MAX);
+        let bytes = u32::try_from(copied + following_bytes).unwrap_or(u32::MAX);
         let fits = written && bytes <= self.packet_bytes_max;
         if fits {
-            if let Some(payload) = shared {
-                self.output.share(payload);
-            }
             self.untaken += u64::from(bytes);
             self.traffic.packets_out += 1;
         } else {

@@ -24,6 +24,8 @@ pub struct Delivery<'a> {
     pub forwarded: &'a [u8],
     /// Payload. A large one is shared until the client takes it.
     pub payload: &'a Bytes,
+    /// If `payload` is only the beginning: the bytes that [`crate::Connection::continue_payload`] will bring. Not for QoS 0.
+    pub missing_bytes: usize,
 }
 
 /// Why a message was not sent.

@@ -81,6 +81,7 @@ impl Observer {
     pub(crate) fn note_delivery(&mut self, delivery: &Delivery<'_>, bytes: usize) {
         let mut record = PacketRecord::new(false, PacketType::Publish, bytes);
         record.describe_publish(delivery.qos, delivery.payload, self.payload_bytes_max);
+        record.payload_bytes = Some(delivery.payload.len() + delivery.missing_bytes);
         (record.dup, record.retain) = (delivery.dup, delivery.retain);
         record.topic = Some(delivery.topic.clone());
         self.push(record);

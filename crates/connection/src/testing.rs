@@ -110,6 +110,7 @@ pub(crate) fn delivery<'a>(topic: &'a TopicName, packet_id: Option<PacketId>) ->
         expiry_s: None,
         forwarded: &[],
         payload: &PAYLOAD,
+        missing_bytes: 0,
     }
 }
 

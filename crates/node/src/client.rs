@@ -451,7 +451,12 @@ impl Client {
         self.connection.discard_output();
     }
 
-    /// How many there are.
+    /// See [`Connection::has_output`].
+    pub fn has_output(&self) -> bool {
+        self.connection.has_output()
+    }
+
+    /// See [`Connection::output_bytes`].
     pub fn output_bytes(&self) -> usize {
         self.connection.output_bytes()
     }
@@ -604,6 +609,7 @@ impl Client {
                     || !self.withheld.is_empty()
             }
             ClientEvent::Deliver(_)
+            | ClientEvent::Piece(_)
             | ClientEvent::Received { .. }
             | ClientEvent::Retained { .. }
             | ClientEvent::DeliveriesPaused
@@ -647,6 +653,7 @@ impl Client {
                 self.unsubscribed(packet_id.into_inner(), existed)
             }
             ClientEvent::Deliver(delivery) => self.deliver_session(delivery, out, now),
+            ClientEvent::Piece(piece) => self.connection.continue_payload(piece),
             ClientEvent::Retained { qos, identifier, expiry_s, message } => {
                 self.outgoing.expect_retained(now);
                 self.deliver_retained(qos, identifier, expiry_s, message, out, now);

@@ -126,7 +126,10 @@ pub enum ClientRequest {
     /// Answer to `ClientEvent::RetainedGiven`: the client has room for more.
     RetainedTaken,
     /// Answer to `ClientEvent::DeliveriesPaused`: the connection holds no message of its partition.
-    DeliveriesWritten,
+    DeliveriesWritten {
+        /// It has begun to send a message in pieces, and waits for the next.
+        lacks_payload: bool,
+    },
     /// The connection is over; nothing was or will be acknowledged on it from now on.
     Closed {
         /// Session expiry from DISCONNECT.
@@ -157,7 +160,7 @@ impl ClientRequest {
             | Self::Declined { .. }
             | Self::HandedOver(_)
             | Self::RetainedTaken
-            | Self::DeliveriesWritten
+            | Self::DeliveriesWritten { .. }
             | Self::Closed { .. }
             | Self::SentAway => false,
         }
@@ -185,7 +188,7 @@ impl ClientRequest {
             | ClientRequest::Acknowledged { .. }
             | ClientRequest::HandedOver(_)
             | ClientRequest::RetainedTaken
-            | ClientRequest::DeliveriesWritten
+            | ClientRequest::DeliveriesWritten { .. }
             | ClientRequest::SentAway
             | ClientRequest::Closed { .. } => 0,
         }
@@ -292,6 +295,8 @@ pub enum ClientEvent {
     },
     /// A message of the durable session.
     Deliver(SessionDelivery),
+    /// More of the payload of the last `Deliver`.
+    Piece(Bytes),
     /// A retained message for a subscription, outside the durable session (QoS 0, or a transient session).
     Retained {
         /// QoS to deliver with.
@@ -374,6 +379,8 @@ pub struct SessionDelivery {
     pub message: Option<Message>,
     /// The window is far from full, so acknowledgements can wait. The client's node sets this; it is in no frame.
     pub leaves_room: bool,
+    /// The bytes of the payload that follow as `ClientEvent::Piece`. The client's node sets this too.
+    pub missing_bytes: u32,
 }
 
 /// A message handed directly to the connections of a node: QoS 0, and all QoS of transient sessions. Never through
@@ -405,15 +412,7 @@ impl DirectMessage {
         if self.bytes() > QUEUED_COPY_BYTES_MAX {
             return Arc::clone(self);
         }
-        Arc::clone(self.copy.get_or_init(|| self.copied()))
-    }
-
-    fn copied(&self) -> Arc<Self> {
-        let message = &self.message;
-        let topic = message.topic.copied();
-        let [properties, payload] =
-            [&message.properties, &message.payload].map(|bytes| Bytes::copy_from_slice(bytes));
-        Arc::new(DirectMessage::new(Message { topic, properties, payload, ..*message }))
+        Arc::clone(self.copy.get_or_init(|| Arc::new(DirectMessage::new(self.message.copied()))))
     }
 }
 

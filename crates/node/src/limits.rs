@@ -185,6 +185,13 @@ pub const CONNECTION_DELIVERY_BYTES_MIN: usize = 16 * 1024;
 /// Bytes that a connection pulls at once while there is room, and that a node awaits from one partition.
 pub const PULL_BYTES_MAX: usize = 256 * 1024;
 
+/// Pieces in which one payload is pulled. Its leader reads the whole entry for each, unless that is cached.
+pub const PIECES_MAX: usize = 128;
+
+/// While clients free so much of the memory for pulls in each tick, a large payload waits its turn for that memory.
+/// Small pieces would reach the fleet no sooner, and keep the leaders busy.
+pub const TURNOVER_BYTES_MIN: usize = 1024 * 1024;
+
 /// What a delivery counts besides its message, for its place in a mailbox or a queue.
 pub const DELIVERY_MEMORY_BYTES: usize = 128;
 

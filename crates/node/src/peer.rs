@@ -24,8 +24,10 @@ use crate::pending_retain::Lull;
 use crate::routing::Draw;
 use crate::site::Word;
 pub use deliveries::Repeat;
+pub use pulls::{PayloadPiece, Pull, Wanted};
 
 mod deliveries;
+mod pulls;
 
 /// Version of the frame format; the first byte of every frame.
 pub const FRAME_VERSION: u8 = 1;
@@ -95,6 +97,8 @@ pub enum PeerMessage {
     },
     /// Send these deliveries again: their node had no room for them. Not before level 3.
     Pull(Incarnation, Pull),
+    /// The answer to a pull for a part of a payload.
+    PayloadPiece(Box<PayloadPiece>),
     /// Close the connection, of that incarnation, and confirm.
     CloseConn {
         /// Incarnation.
@@ -281,21 +285,6 @@ pub enum PeerMessage {
     },
 }
 
-/// Consecutive deliveries of one connection.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Pull {
-    /// Partition.
-    pub group: GroupId,
-    /// Session.
-    pub session: SessionId,
-    /// The connection, by which deliveries are numbered.
-    pub conn: ConnId,
-    /// The first.
-    pub from: DeliverySeq,
-    /// How many.
-    pub count: u32,
-}
-
 /// A filter whose retained messages are wanted.
 #[derive(Clone, PartialEq, Debug)]
 pub struct RetainedWish {
@@ -427,15 +416,8 @@ impl PeerMessage {
                 out.put_u64_le(session.0);
                 out.put_u64_le(from.0);
             }
-            PeerMessage::Pull(incarnation, Pull { group, session, conn, from, count }) => {
-                out.put_u8(38);
-                out.put_u64_le(incarnation.0);
-                out.put_u32_le(group.0);
-                out.put_u64_le(session.0);
-                out.put_u64_le(conn.0);
-                out.put_u64_le(from.0);
-                out.put_u32_le(*count);
-            }
+            PeerMessage::Pull(incarnation, pull) => pulls::put_pull(out, *incarnation, pull),
+            PeerMessage::PayloadPiece(piece) => pulls::put_piece(out, piece),
             PeerMessage::CloseConn { incarnation, conn, reason } => {
                 out.put_u8(7);
                 out.put_u64_le(incarnation.0);
@@ -660,16 +642,8 @@ impl PeerMessage {
                 session: SessionId(reader.u64("session")?),
                 from: DeliverySeq(reader.u64("delivery")?),
             },
-            38 => PeerMessage::Pull(
-                Incarnation(reader.u64("incarnation")?),
-                Pull {
-                    group: GroupId(reader.u32("group")?),
-                    session: SessionId(reader.u64("session")?),
-                    conn: ConnId(reader.u64("connection")?),
-                    from: DeliverySeq(reader.u64("delivery")?),
-                    count: reader.u32("delivery count")?,
-                },
-            ),
+            38 | 39 => pulls::read_pull(&mut reader, kind == 39)?,
+            40 => pulls::read_piece(&mut reader)?,
             7 => PeerMessage::CloseConn {
                 incarnation: Incarnation(reader.u64("incarnation")?),
                 conn: ConnId(reader.u64("connection")?),

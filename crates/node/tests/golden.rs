@@ -13,7 +13,8 @@ use quorate_node::action::PeerAddress;
 use quorate_node::consensus::time::ToldTime;
 use quorate_node::edge::{DirectMessage, SessionDelivery};
 use quorate_node::peer::{
-    LargeRetained, PeerMessage, Pull, RetainedFound, RetainedMessage, RetainedRoom, RetainedWish,
+    LargeRetained, PayloadPiece, PeerMessage, Pull, RetainedFound, RetainedMessage, RetainedRoom,
+    RetainedWish, Wanted,
 };
 use quorate_node::pending_retain::Lull;
 use quorate_node::routing::Draw;
@@ -64,11 +65,8 @@ fn raft_messages() -> Vec<raft::eraftpb::Message> {
     vec![append, snapshot]
 }
 
-fn frames() -> Vec<PeerMessage> {
-    let (group, incarnation, conn) = (GroupId(3), Incarnation(5), ConnId(77));
-    let stream = StreamId::Node(NodeId(2), incarnation);
-    let commands = vec![Bytes::from_static(b"one"), Bytes::from_static(b"two")];
-    let delivery = SessionDelivery {
+fn delivery() -> SessionDelivery {
+    SessionDelivery {
         seq: DeliverySeq(8),
         packet_id: PacketId::new(65_535).unwrap(),
         qos: QoS::AtLeastOnce,
@@ -80,7 +78,15 @@ fn frames() -> Vec<PeerMessage> {
         position: None,
         origin: None,
         leaves_room: false,
-    };
+        missing_bytes: 0,
+    }
+}
+
+fn frames() -> Vec<PeerMessage> {
+    let (group, incarnation, conn) = (GroupId(3), Incarnation(5), ConnId(77));
+    let stream = StreamId::Node(NodeId(2), incarnation);
+    let commands = vec![Bytes::from_static(b"one"), Bytes::from_static(b"two")];
+    let delivery = delivery();
     let plain = SessionDelivery {
         seq: DeliverySeq(9),
         packet_id: PacketId::new(1).unwrap(),
@@ -227,17 +233,20 @@ fn frames_of_level_3() -> Vec<PeerMessage> {
         PeerMessage::OutboxFlush { group: GroupId(3), to: GroupId(4), query: 11 },
         PeerMessage::Flushed { query: 11, lull: None },
         PeerMessage::Flushed { query: 11, lull: Some(Lull { incarnation: Incarnation(2), routed: 5 }) },
-        PeerMessage::Pull(
-            Incarnation(2),
-            Pull {
-                group: GroupId(3),
-                session: SessionId(4),
-                conn: ConnId(5),
-                from: DeliverySeq(6),
-                count: 7,
-            },
-        ),
+        pull(Wanted::Deliveries(7)),
+        pull(Wanted::Piece { offset: 7, bytes: 8 }),
+        PeerMessage::PayloadPiece(Box::new(PayloadPiece {
+            incarnation: Incarnation(2),
+            conn: ConnId(5),
+            offset: 7,
+            delivery: delivery(),
+        })),
     ]
+}
+
+fn pull(wanted: Wanted) -> PeerMessage {
+    let (group, session, conn, from) = (GroupId(3), SessionId(4), ConnId(5), DeliverySeq(6));
+    PeerMessage::Pull(Incarnation(2), Pull { group, session, conn, from, wanted })
 }
 
 /// What nodes tell each other of replicated time, from level 3 on.
@@ -300,7 +309,7 @@ fn every_kind_of_frame_is_in_the_golden_file() {
     let kinds: std::collections::BTreeSet<String> =
         all.map(|frame| encoded(&frame)[2..4].to_owned()).collect();
     let expected: Vec<String> =
-        (1..=26).chain([28]).chain(30..=38).map(|kind| format!("{kind:02x}")).collect();
+        (1..=26).chain([28]).chain(30..=40).map(|kind| format!("{kind:02x}")).collect();
     assert_eq!(kinds.into_iter().collect::<Vec<_>>(), expected);
 }
 

@@ -52,6 +52,7 @@ marks! {
     RouteChecked, "route-checked", "a node asked a partition to check a route that was announced early";
     RetainedFetched, "retained-fetched", "a retained message exceeded a page, and was fetched for a durable session";
     Pulled, "pulled", "a node asked again for deliveries that it had no memory for";
+    PulledInPieces, "pulled-in-pieces", "a leader sent a later piece of a payload";
     LinkAwaited, "link-awaited", "a node had used half of a send window, and waited for its link to drain";
     MessageRepeated, "message-repeated", "a frame carried one message for several deliveries";
     BarrierWaited, "barrier-waited", "SUBACK waited for a node that did not answer";

@@ -103,21 +103,21 @@ impl PublishParts<'_> {
     /// # Errors
     /// [`EncodeError::TooLong`].
     pub fn encoded_len(&self, version: ProtocolVersion) -> Result<usize, EncodeError> {
-        let (_, remaining) = self.lengths(version)?;
+        let (_, remaining) = self.lengths(version, 0)?;
         Ok(1 + varint_len(remaining) + remaining as usize)
     }
 
-    /// Writes the packet up to its payload, and `tail` behind that.
+    /// Writes the packet, except for `following_bytes` more of its payload.
     pub(crate) fn write(
         &self,
         version: ProtocolVersion,
-        tail: &[u8],
+        following_bytes: usize,
         out: &mut BytesMut,
     ) -> Result<(), EncodeError> {
         let first = self.first_byte()?;
-        let (properties, remaining) = self.lengths(version)?;
+        let (properties, remaining) = self.lengths(version, following_bytes)?;
         self.check_topic(version)?;
-        out.reserve(1 + varint_len(remaining) + remaining as usize - self.payload.len() + tail.len());
+        out.reserve(1 + varint_len(remaining) + remaining as usize - following_bytes);
         out.u8(first);
         out.varint(remaining);
         self.write_topic(version, out)?;
@@ -130,7 +130,7 @@ impl PublishParts<'_> {
             }
             out.put(self.forwarded);
         }
-        out.put(tail);
+        out.put(self.payload);
         Ok(())
     }
 
@@ -145,10 +145,10 @@ impl PublishParts<'_> {
     }
 
     /// Length of the properties without their length field, and the remaining length.
-    fn lengths(&self, version: ProtocolVersion) -> Result<(u32, u32), EncodeError> {
+    fn lengths(&self, version: ProtocolVersion, following_bytes: usize) -> Result<(u32, u32), EncodeError> {
         let topic = self.topic.map_or(0, |topic| topic.text().len());
         let packet_id = if self.qos.packet_id().is_some() { 2 } else { 0 };
-        let rest = 2 + topic + packet_id + self.payload.len();
+        let rest = (2 + topic + packet_id + self.payload.len()).saturating_add(following_bytes);
         if version != ProtocolVersion::V5 {
             return Ok((0, varint_of(rest)?));
         }
@@ -162,7 +162,7 @@ impl PublishParts<'_> {
             properties += 1 + varint_len(*identifier);
         }
         let properties = varint_of(properties)?;
-        let remaining = varint_of(rest + varint_len(properties) + properties as usize)?;
+        let remaining = varint_of(rest.saturating_add(varint_len(properties) + properties as usize))?;
         Ok((properties, remaining))
     }
 

@@ -4,7 +4,7 @@ use std::num::NonZeroU16;
 
 use bytes::{Bytes, BytesMut};
 use quorate_codec::{
-    Connect, Packet, ProtocolVersion, Publish, PublishProperties, PublishQoS, ReasonCode, Text,
+    Connect, Packet, ProtocolVersion, Publish, PublishProperties, PublishQoS, ReasonCode, Text, TopicName,
 };
 
 use crate::limits::OUTPUT_PIECE_BYTES;
@@ -147,6 +147,75 @@ fn large_payload_is_copied_only_as_it_is_taken_and_keeps_its_place() {
     assert_eq!(pair.connection.output_piece().len(), OUTPUT_PIECE_BYTES);
     assert_eq!(pair.connection.output_bytes(), pair.connection.output().len());
     assert!(received(&mut pair).iter().map(|publish| &publish.payload).eq([&fits, small.payload, &fits]));
+}
+
+/// The first two bytes of "abcde".
+fn first_piece<'a>(name: &'a TopicName, qos: PublishQoS) -> Delivery<'a> {
+    static PIECE: Bytes = Bytes::from_static(b"ab");
+    Delivery { qos, payload: &PIECE, missing_bytes: 3, ..delivery(name, None) }
+}
+
+#[test]
+fn payload_in_pieces_is_one_packet_and_cannot_be_acknowledged_before_its_end() {
+    let answers = [
+        (PublishQoS::AtLeastOnce(id(1)), Packet::PubAck(ack(1))),
+        (PublishQoS::ExactlyOnce(id(1)), Packet::PubRec(ack(1))),
+    ];
+    for (version, (qos, answer)) in
+        ALL.into_iter().flat_map(|version| answers.iter().map(move |one| (version, one)))
+    {
+        let mut pair = Pair::open(Config::default(), connect(version));
+        pair.connection.deliver(&first_piece(&topic("t"), *qos)).unwrap();
+        pair.send(&Packet::PingReq);
+        for piece in ["c", "de"] {
+            pair.send(answer);
+            assert!(pair.connection.lacks_payload() && pair.events().is_empty());
+            pair.connection.continue_payload(piece.into());
+        }
+        let received = pair.received();
+        assert!(
+            matches!(&received[..], [Packet::Publish(whole), Packet::PingResp] if whole.payload == "abcde")
+        );
+        pair.send(answer);
+        assert_eq!(pair.events().len(), 1);
+    }
+}
+
+#[test]
+fn missing_bytes_count_against_the_packet_size_of_the_client() {
+    let (name, qos) = (topic("t"), PublishQoS::AtLeastOnce(id(1)));
+    let mut pair = Pair::open(Config::default(), Connect { packet_bytes_max: Some(100), ..connect(V5) });
+    let sent = pair.connection.deliver(&Delivery { missing_bytes: 100, ..first_piece(&name, qos) });
+    assert_eq!(sent, Err(NotSent::TooLarge));
+    assert!(!pair.connection.lacks_payload() && pair.connection.output_bytes() == 0);
+}
+
+#[test]
+fn disconnect_is_never_taken_for_the_missing_end_of_a_payload() {
+    let ends: [fn(&mut crate::Connection); 2] = [
+        |connection| connection.close(ReasonCode::SESSION_TAKEN_OVER),
+        |connection| connection.continue_payload("cdef".into()),
+    ];
+    for end in ends {
+        let mut pair = Pair::open(Config::default(), connect(V5));
+        pair.connection.deliver(&first_piece(&topic("t"), PublishQoS::AtLeastOnce(id(1)))).unwrap();
+        end(&mut pair.connection);
+        assert!(pair.connection.is_closed() && pair.connection.output().split().ends_with(b"ab"));
+        assert!(!pair.connection.has_output());
+    }
+}
+
+#[test]
+fn wait_for_a_piece_is_not_held_against_the_client() {
+    let mut pair = Pair::open(Config::default(), Connect { keep_alive_s: 0, ..connect(V311) });
+    pair.connection.deliver(&first_piece(&topic("t"), PublishQoS::AtLeastOnce(id(1)))).unwrap();
+    pair.connection.set_reading(crate::Reading::Blocked, pair.now);
+    pair.connection.output().clear();
+    (0..3).for_each(|_| pair.pass(crate::limits::OUTPUT_DEADLINE));
+    assert!(!pair.connection.is_closed());
+    pair.connection.continue_payload("c".into());
+    pair.pass(crate::limits::OUTPUT_DEADLINE);
+    assert_eq!(pair.connection.close_cause(), Some(crate::CloseCause::Deadline(crate::Timer::Output)));
 }
 
 #[test]

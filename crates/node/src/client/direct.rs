@@ -197,14 +197,15 @@ impl Client {
     }
 
     pub(super) fn is_drained(&self) -> bool {
-        self.is_draining() && self.connection.output_bytes() == 0
+        self.is_draining() && !self.connection.has_output()
     }
 
     /// See: docs/decisions/0095-slow-connections-pull.md.
     pub(super) fn report_drained(&mut self, out: &mut ClientOutput) {
         if self.is_drained() {
             self.deliveries_paused = false;
-            out.requests.push(ClientRequest::DeliveriesWritten);
+            out.requests
+                .push(ClientRequest::DeliveriesWritten { lacks_payload: self.connection.lacks_payload() });
         }
     }
 
@@ -383,6 +384,7 @@ impl Client {
                     .map(|position| positions::prepend(position, session.origin, plain.forwarded));
                 self.connection.deliver(&Delivery {
                     forwarded: positioned.as_deref().unwrap_or(plain.forwarded),
+                    missing_bytes: session.missing_bytes as usize,
                     ..plain
                 })
             }
@@ -436,6 +438,7 @@ fn delivery<'a>(
         expiry_s,
         forwarded: &message.properties,
         payload: &message.payload,
+        missing_bytes: 0,
     }
 }
 

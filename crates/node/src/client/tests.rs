@@ -360,6 +360,7 @@ fn session_delivery(packet_id: u16, payload: &str) -> SessionDelivery {
         position: None,
         origin: None,
         leaves_room: false,
+        missing_bytes: 0,
     }
 }
 

@@ -163,7 +163,7 @@ impl Node {
                     self.push(group, &command, Op::Receive(conn, packet_ids));
                 }
             }
-            ClientRequest::DeliveriesWritten => self.allowance.written(conn),
+            ClientRequest::DeliveriesWritten { lacks_payload } => self.allowance.written(conn, lacks_payload),
             ClientRequest::RetainedTaken => self.retained_taken(conn, now),
             ClientRequest::Closed { expiry, normal } => {
                 self.closed(conn, expiry, if normal { End::Normal } else { End::Lost });

@@ -8,6 +8,7 @@
 
 mod allowance;
 mod batch;
+mod owed;
 mod pace;
 mod pulls;
 mod receive;
@@ -76,7 +77,8 @@ impl Node {
         self.deliveries.get(&(node, incarnation, group))?.message(deliver.message)
     }
 
-    fn add_to_batch(&mut self, group: GroupId, deliver: Deliver, channel: Channel) {
+    /// The delivery with its message, unless that cannot be read.
+    fn read_delivery(&mut self, group: GroupId, deliver: &Deliver) -> Option<SessionDelivery> {
         let identifiers = self
             .groups
             .get(&group)
@@ -86,17 +88,17 @@ impl Node {
         let (mut message, mut origin) = (None, None);
         if !deliver.received {
             let read = || Message::decode(&self.body(group, deliver.message)?).ok();
-            message = self.batched(group, &deliver).cloned().or_else(read);
+            message = self.batched(group, deliver).cloned().or_else(read);
             if deliver.tells_origin {
                 origin = self.body(group, Origin::before(deliver.message)).as_ref().and_then(Origin::decode);
             }
             if message.is_none() || origin.is_some() != deliver.tells_origin {
                 // The message stays in flight: the next resync of this session tries again.
                 self.actions.push_back(Action::Note(Note::BodyUnreadable(group, deliver.message.index)));
-                return;
+                return None;
             }
         }
-        let delivery = SessionDelivery {
+        Some(SessionDelivery {
             seq: deliver.seq,
             packet_id: deliver.packet_id,
             qos: deliver.qos,
@@ -108,7 +110,12 @@ impl Node {
             origin,
             message,
             leaves_room: false,
-        };
+            missing_bytes: 0,
+        })
+    }
+
+    fn add_to_batch(&mut self, group: GroupId, deliver: Deliver, channel: Channel) {
+        let Some(delivery) = self.read_delivery(group, &deliver) else { return };
         let may_repeat = is_worth_repeating(&deliver)
             && self.control().is_some_and(|control| control.level() >= REPEATED_MESSAGES_LEVEL);
         let Owner { node, incarnation, conn } = deliver.owner;

@@ -37,6 +37,7 @@ impl Node {
                 self.resync_session(from, group, session, seq)
             }
             PeerMessage::Pull(incarnation, pull) => self.pull_asked(from, incarnation, pull),
+            PeerMessage::PayloadPiece(piece) => self.receive_piece(*piece),
             PeerMessage::CloseConn { incarnation, conn, reason } => {
                 self.close_for_peer(from, incarnation, conn, reason);
             }

@@ -773,6 +773,7 @@ fn deliveries_for_a_connection_of_an_earlier_incarnation_reach_nobody() {
         position: None,
         origin: None,
         leaves_room: false,
+        missing_bytes: 0,
     };
     let items = vec![(ConnId(7), quorate_state::SessionId(1), delivery)];
     let deliver = PeerMessage::Deliver { group, incarnation: Incarnation(0), items, repeats: Vec::new() };

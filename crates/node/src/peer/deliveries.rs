@@ -52,7 +52,7 @@ pub(super) fn read(reader: &mut Reader) -> Result<(Vec<Item>, Vec<Repeat>), Malf
     Ok((items, repeats))
 }
 
-fn put_delivery(out: &mut BytesMut, delivery: &SessionDelivery, carrier: Option<usize>) {
+pub(super) fn put_delivery(out: &mut BytesMut, delivery: &SessionDelivery, carrier: Option<usize>) {
     out.put_u64_le(delivery.seq.0);
     out.put_u16_le(delivery.packet_id.get());
     let received = u8::from(delivery.message.is_none());
@@ -79,7 +79,7 @@ fn put_delivery(out: &mut BytesMut, delivery: &SessionDelivery, carrier: Option<
     }
 }
 
-fn read_delivery(
+pub(super) fn read_delivery(
     reader: &mut Reader,
     frame_bytes: usize,
     earlier: &[Item],
@@ -138,6 +138,7 @@ fn read_delivery(
         origin,
         message,
         leaves_room: false,
+        missing_bytes: 0,
     })
 }
 

@@ -561,6 +561,7 @@ impl ConnectionTask {
                             *accepted = true;
                         }
                         ClientEvent::Refused(_)
+                        | ClientEvent::Piece(_)
                         | ClientEvent::Released { .. }
                         | ClientEvent::Received { .. }
                         | ClientEvent::Marked(_)
@@ -780,7 +781,7 @@ impl ConnectionTask {
     /// Writes without waiting what the socket takes.
     fn write_what_fits(&mut self) -> io::Result<()> {
         let mut takes_more = true;
-        while takes_more && self.client.output_bytes() > 0 {
+        while takes_more && self.client.has_output() {
             let (output, following) = next_output(&mut self.client);
             let written = self.transport.write_now(output, following)?;
             takes_more = output.is_empty();
@@ -844,7 +845,9 @@ impl ConnectionTask {
     }
 
     async fn write_rest(&mut self) -> io::Result<()> {
-        while let (output, following @ 1..) = next_output(&mut self.client) {
+        while self.client.has_output()
+            && let (output, following @ 1..) = next_output(&mut self.client)
+        {
             self.transport.turn(0, &mut self.input, output, following).await?;
         }
         self.transport.finish(self.client.output()).await

@@ -42,7 +42,7 @@ impl PublishTimes {
                 | ClientRequest::Acknowledged { .. }
                 | ClientRequest::HandedOver(_)
                 | ClientRequest::RetainedTaken
-                | ClientRequest::DeliveriesWritten
+                | ClientRequest::DeliveriesWritten { .. }
                 | ClientRequest::SentAway
                 | ClientRequest::Closed { .. } => continue,
             };

@@ -250,7 +250,7 @@ impl Worker {
                 | ClientRequest::Received { .. }
                 | ClientRequest::HandedOver(_)
                 | ClientRequest::RetainedTaken
-                | ClientRequest::DeliveriesWritten
+                | ClientRequest::DeliveriesWritten { .. }
                 | ClientRequest::SentAway
                 | ClientRequest::Closed { .. } => (),
             }

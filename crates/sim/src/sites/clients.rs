@@ -49,6 +49,8 @@ pub(super) struct Connection {
     ends_at: Duration,
     pub(super) is_open: bool,
     input: BytesMut,
+    /// What is written of a packet whose payload comes in pieces.
+    begun: BytesMut,
     events: VecDeque<ClientEvent>,
 }
 
@@ -149,6 +151,7 @@ impl Sites {
             ends_at: self.now + stay,
             is_open: false,
             input: BytesMut::new(),
+            begun: BytesMut::new(),
             events: VecDeque::new(),
         };
         connection.send(&Packet::Connect(Box::new(packet)));
@@ -169,9 +172,9 @@ impl Sites {
             for event in edge.turn(&mut connection, has_ended, now) {
                 self.report(place, event);
             }
-            let mut output = std::mem::take(connection.client.output());
+            connection.begun.unsplit(std::mem::take(connection.client.output()));
             while let Some(packet) =
-                quorate_codec::decode(&mut output, VERSION, Role::Server, &Limits::of_protocol())
+                quorate_codec::decode(&mut connection.begun, VERSION, Role::Server, &Limits::of_protocol())
                     .expect("a node sends packets")
             {
                 self.receive(place, &mut connection, packet);

@@ -67,6 +67,8 @@ pub(super) struct ServerConnection {
     client: Client,
     conn: Conn,
     input: BytesMut,
+    /// What is written of a packet whose payload comes in pieces.
+    begun: BytesMut,
     pub(super) events: VecDeque<ClientEvent>,
     direct: VecDeque<DirectDelivery>,
     out: ClientOutput,
@@ -187,6 +189,7 @@ impl World {
             client: Client::new(owner, self.settings.client.clone(), now),
             conn,
             input: BytesMut::new(),
+            begun: BytesMut::new(),
             events: VecDeque::new(),
             direct: VecDeque::new(),
             out: ClientOutput::default(),
@@ -394,10 +397,14 @@ impl World {
         let Some(pipe) = self.pipes.get(&conn) else { return };
         let (client, version) = (pipe.client, pipe.version);
         let limits = Limits::of_protocol();
-        let mut output = std::mem::take(connection.client.output());
+        // Answers behind the missing end of a payload were given earlier, like those in a full socket.
+        let may_be_lost = may_be_lost || !connection.begun.is_empty();
+        let mut output = std::mem::take(&mut connection.begun);
+        output.unsplit(std::mem::take(connection.client.output()));
         while !output.is_empty() {
             let mut packet = match quorate_codec::decode(&mut output, version, Role::Server, &limits) {
                 Ok(Some(packet)) => packet,
+                Ok(None) if connection.client.output_bytes() > 0 => return connection.begun = output,
                 Ok(None) => panic!("a node sent half a packet to client {client}"),
                 Err(error) => panic!("a node sent client {client} what is no packet: {error}"),
             };

@@ -375,6 +375,7 @@ impl World {
             }),
             PeerMessage::Resync { .. }
             | PeerMessage::Pull(..)
+            | PeerMessage::PayloadPiece(_)
             | PeerMessage::CloseConn { .. }
             | PeerMessage::ConnClosed { .. } => {
                 self.note(|| format!("node {from} to {to}: {message:?}"));
@@ -403,6 +404,9 @@ impl World {
                 self.history.marks.hit(Mark::MessageRepeated)
             }
             PeerMessage::Pull(..) => self.history.marks.hit(Mark::Pulled),
+            PeerMessage::PayloadPiece(piece) if piece.offset > 0 => {
+                self.history.marks.hit(Mark::PulledInPieces)
+            }
             PeerMessage::StreamApplied { after, applied, .. } if *after == Some(*applied) => {
                 self.history.marks.hit(Mark::RepliesLeftOut)
             }

@@ -54,6 +54,14 @@ impl Message {
         7 + expiry + publisher + self.topic.as_str().len() + self.properties.len() + self.payload.len()
     }
 
+    /// A copy that shares no storage, so that it keeps no larger buffer in memory.
+    #[must_use]
+    pub fn copied(&self) -> Self {
+        let [properties, payload] =
+            [&self.properties, &self.payload].map(|bytes| Bytes::copy_from_slice(bytes));
+        Self { topic: self.topic.copied(), properties, payload, ..*self }
+    }
+
     /// Reads a message that fills `data`: the part of an entry that a `MessageRef` points to. Topic, properties and
     /// payload share the storage of `data`.
     ///

@@ -127,7 +127,7 @@ fn slow_fleet_with_a_backlog_stays_within_the_memory_budget_through_a_leaders_de
     let unsent_mib = cluster.node(1).unsent_bytes().unwrap() >> 20;
     assert!((1..BUDGET_MIB / 2).contains(&unsent_mib), "{unsent_mib} MiB wait in sockets");
     cluster.kill(2).unwrap();
-    // Each device has a thread: one that is not read could hold the memory that another waits for.
+    // Each device has a thread: one that is not read for a minute would be closed.
     std::thread::scope(|scope| {
         for mut device in fleet {
             let tiles = &tiles;
@@ -143,18 +143,26 @@ fn slow_fleet_with_a_backlog_stays_within_the_memory_budget_through_a_leaders_de
 
 #[test]
 #[ignore = "waits for the output deadline; see CONTRIBUTING.md"]
-fn stalled_fleet_is_closed_long_before_its_keep_alive_and_loses_nothing() {
+fn stalled_fleet_holds_up_no_other_client_and_is_closed_in_one_wave() {
     let (cluster, tiles) = with_backlog("bulk-stalled");
-    let stalled = fleet(&cluster, Connect::durable);
+    let mut stalled = fleet(&cluster, Connect::durable);
+    let mut healthy = stalled.pop().unwrap();
+    tiles.iter().for_each(|tile| assert!(healthy.receive().unwrap().payload == *tile));
+    assert!(
+        total(&cluster, "quorate_connections") >= DEVICES as f64,
+        "it has waited for others to be closed"
+    );
+    healthy.disconnect().unwrap();
     // A client may stay if the kernel has taken its whole backlog, a little of it on the client's side: the node has nothing left to time.
     let backlog_bytes = tiles.iter().map(Vec::len).sum::<usize>() as f64;
     let are_closed = || {
         let whole_backlogs = cluster.node(1).unsent_bytes().unwrap() as f64 / (0.9 * backlog_bytes);
         (total(&cluster, "quorate_connections") <= whole_backlogs).then_some(())
     };
-    wait_at_most(Duration::from_secs(1200), "the stalled clients to be closed", are_closed).unwrap();
+    // A client that took something in its first minute has a second one.
+    wait_at_most(Duration::from_secs(170), "the stalled clients to be closed", are_closed).unwrap();
     assert!(total(&cluster, "quorate_connections") < DEVICES as f64 / 10.0);
     drop(stalled);
-    let mut device = connect(&cluster, 1, &Connect::durable("device-599"));
+    let mut device = connect(&cluster, 1, &Connect::durable("device-598"));
     tiles.iter().for_each(|tile| assert!(device.receive().unwrap().payload == *tile));
 }

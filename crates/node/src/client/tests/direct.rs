@@ -283,7 +283,10 @@ fn defect_found_while_sending_what_waited_ends_the_connection_in_the_same_call()
 fn paused_connection_reports_once_its_partitions_messages_are_written() {
     let has_reported = |harness: &mut Harness| {
         harness.timeout();
-        harness.requests().iter().any(|request| matches!(request, ClientRequest::DeliveriesWritten))
+        harness
+            .requests()
+            .iter()
+            .any(|request| matches!(request, ClientRequest::DeliveriesWritten { lacks_payload: false }))
     };
     let mut harness = Harness::new(ProtocolVersion::V5);
     let asked = Connect {
@@ -302,6 +305,29 @@ fn paused_connection_reports_once_its_partitions_messages_are_written() {
     assert!(harness.client.has_work());
     assert!(has_reported(&mut harness) && harness.client.wants_direct());
     assert!(!has_reported(&mut harness) && !harness.client.has_work());
+}
+
+#[test]
+fn next_piece_is_asked_for_only_if_the_client_gets_the_message() {
+    for (missing_bytes, is_sent) in [(3, true), (1000, false)] {
+        let mut harness = Harness::new(ProtocolVersion::V5);
+        let asked = Connect {
+            session_expiry_s: Some(60),
+            packet_bytes_max: Some(1000),
+            ..connect(ProtocolVersion::V5, "me")
+        };
+        harness.open(asked, true, SessionExpiry::After(60), vec![]);
+        harness.event(ClientEvent::Deliver(SessionDelivery { missing_bytes, ..session_delivery(1, "ab") }));
+        harness.event(ClientEvent::DeliveriesPaused);
+        harness.client.output().clear();
+        harness.timeout();
+        let is_report = |request: &ClientRequest| matches!(*request, ClientRequest::DeliveriesWritten { lacks_payload } if lacks_payload == is_sent);
+        assert!(harness.requests().iter().any(is_report));
+        if is_sent {
+            harness.event(ClientEvent::Piece("cde".into()));
+            assert_eq!(&harness.client.output()[..], b"cde");
+        }
+    }
 }
 
 #[test]

@@ -2,22 +2,26 @@
 //!
 //! Leaders *push* a session's whole window. Once pushed deliveries fill their half of the allowance, the node keeps only the sizes of further ones.
 //! Their connection *pulls* them from its partition as its client reads, within the other half.
-//! Owns: both halves, and what each connection is owed. Does not: send anything; see `pulls` and `receive`.
-//! Invariants: a connection gets its deliveries in order, each once; it has one pause or one pull open; a small pull waits for no memory.
-//! Limits: `CONNECTION_DELIVERY_BYTES_MIN`, `PULL_BYTES_MAX`. See: docs/decisions/0095-slow-connections-pull.md.
+//! Owns: both halves, and whose turn it is. Does not: send anything; see `pulls` and `receive`.
+//! Invariants: a connection gets its deliveries in order, each once; it has one pause or one pull open; it waits for no stalled client if its next
+//! message or a piece of it is small.
+//! Limits: `CONNECTION_DELIVERY_BYTES_MIN`, `PULL_BYTES_MAX`, `TURNOVER_BYTES_MIN`. See: docs/decisions/0095-slow-connections-pull.md.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
-use quorate_state::{ConnId, DeliverySeq, GroupId, Message, SessionId};
+use quorate_state::{ConnId, DeliverySeq, GroupId, SessionId};
 
+use super::owed::Owed;
 use crate::edge::SessionDelivery;
-use crate::limits::{CONNECTION_DELIVERY_BYTES_MIN, DELIVERY_MEMORY_BYTES, PULL_AGAIN_AFTER, PULL_BYTES_MAX};
+use crate::limits::{CONNECTION_DELIVERY_BYTES_MIN, PULL_AGAIN_AFTER, PULL_BYTES_MAX, TURNOVER_BYTES_MIN};
 use crate::node::load::{Load, Room};
-use crate::peer::Pull;
+use crate::peer::{Pull, Wanted};
 
 /// For the pulls that are not answered yet.
 const ASKED: Room = Room { group_bytes: PULL_BYTES_MAX, total_bytes: usize::MAX };
+
+const NOTHING: Wanted = Wanted::Deliveries(0);
 
 /// A connection with its session.
 #[derive(Clone, Copy, Debug)]
@@ -44,9 +48,7 @@ pub(super) enum Verdict {
 #[derive(Debug)]
 struct Puller {
     receiver: Receiver,
-    /// The sizes of the deliveries from `first` on.
-    owed: VecDeque<u32>,
-    first: DeliverySeq,
+    owed: Owed,
     /// The bytes of its last pull, until they are written.
     pulled_bytes: usize,
     /// Set while it waits for its turn.
@@ -56,7 +58,7 @@ struct Puller {
 /// A pull that is not fully answered.
 #[derive(Debug)]
 struct Asked {
-    count: u32,
+    rest: Wanted,
     progress_at: Duration,
     /// Pushed deliveries behind a pull of all that is owed. If they were dropped too, a busy session would never catch up.
     following: Vec<SessionDelivery>,
@@ -65,8 +67,17 @@ struct Asked {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Line {
     group: GroupId,
-    /// The memory that its first messages need, rounded up to a power of two; 0 if they need none.
-    bytes: usize,
+    need: Need,
+}
+
+/// What a pull needs beyond the memory that a connection may hold in any case.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Need {
+    Nothing,
+    /// Its message would take many small pieces, so room is worth a wait while others free it quickly.
+    RoomIfSoon,
+    /// Even its smallest piece is too large.
+    Room,
 }
 
 #[derive(Debug, Default)]
@@ -79,6 +90,10 @@ pub(in crate::node) struct Allowance {
     pushed_bytes: usize,
     /// Beyond `own_bytes` of each pull.
     pulled_bytes: usize,
+    /// How much of that clients have read since the last tick.
+    freed_bytes: usize,
+    /// They read enough in the tick before.
+    is_turning_over: bool,
     pullers: BTreeMap<ConnId, Puller>,
     /// By ticket. No line is empty.
     lines: BTreeMap<Line, BTreeMap<u64, ConnId>>,
@@ -112,9 +127,11 @@ impl Allowance {
         let has_room = self.pushed_bytes < self.half_bytes
             || bytes == 0
             || *pushed as usize + bytes as usize <= self.own_bytes;
-        let owed = self.pullers.get(&receiver.conn).map_or(0, |puller| puller.owed.len());
         let asked = self.asked.get_mut(&receiver.conn);
-        if !has_room || owed > asked.as_ref().map_or(0, |asked| asked.count as usize) {
+        let wanted = asked.as_ref().map_or(NOTHING, |asked| asked.rest);
+        let is_behind =
+            self.pullers.get(&receiver.conn).is_some_and(|puller| puller.owed.len_after(wanted) > 0);
+        if !has_room || is_behind {
             return self.owe(receiver, &delivery);
         }
         let bytes = bytes.min(u32::MAX - *pushed);
@@ -131,14 +148,10 @@ impl Allowance {
 
     fn owe(&mut self, receiver: Receiver, delivery: &SessionDelivery) -> Verdict {
         let verdict = if self.is_pulling(receiver.conn) { Verdict::Wait } else { Verdict::Pause };
-        let new =
-            || Puller { receiver, owed: VecDeque::new(), first: delivery.seq, pulled_bytes: 0, place: None };
+        let new = || Puller { receiver, owed: Owed::new(delivery.seq), pulled_bytes: 0, place: None };
         let puller = self.pullers.entry(receiver.conn).or_insert_with(new);
-        if puller.owed.is_empty() {
-            puller.first = delivery.seq;
-        }
         let following = self.asked.get_mut(&receiver.conn).map(|asked| std::mem::take(&mut asked.following));
-        puller.owed.extend(following.iter().flatten().chain([delivery]).map(memory_of));
+        following.iter().flatten().chain([delivery]).for_each(|delivery| puller.owed.push(delivery));
         verdict
     }
 
@@ -152,11 +165,22 @@ impl Allowance {
     }
 
     /// A paused connection has written all that it was given.
-    pub(in crate::node) fn written(&mut self, conn: ConnId) {
-        let Some(puller) = self.remove(conn) else { return };
-        let Some(next) = puller.owed.front().map(|size| *size as usize) else { return };
-        let bytes = if next > self.own_bytes { next.next_power_of_two() } else { 0 };
-        let line = Line { group: puller.receiver.group, bytes };
+    pub(in crate::node) fn written(&mut self, conn: ConnId, lacks_payload: bool) {
+        let Some(mut puller) = self.remove(conn) else { return };
+        self.freed_bytes += puller.pulled_bytes.saturating_sub(self.own_bytes);
+        if !lacks_payload {
+            // The connection has declined the message, so its partition drops it.
+            puller.owed.skip_begun();
+        }
+        let Some(least_bytes) = self.least_bytes(&puller) else { return };
+        let need = if least_bytes > self.own_bytes {
+            Need::Room
+        } else if puller.owed.missing_bytes() as usize > PULL_BYTES_MAX {
+            Need::RoomIfSoon
+        } else {
+            Need::Nothing
+        };
+        let line = Line { group: puller.receiver.group, need };
         self.last_ticket += 1;
         self.lines.entry(line).or_default().insert(self.last_ticket, conn);
         self.pullers
@@ -177,62 +201,83 @@ impl Allowance {
         let open = self
             .lines
             .iter()
-            .filter(|(line, _)| self.has_memory_for(line.bytes) && self.asked_load.admits(line.group, ASKED));
+            .filter(|(line, _)| self.meets(line.need) && self.asked_load.admits(line.group, ASKED));
         open.filter_map(|(_, line)| line.first_key_value()).min().map(|(_, conn)| *conn)
     }
 
-    /// A message leaves as much room as it takes, so that smaller ones do not wait behind a fleet's firmware.
-    fn has_memory_for(&self, bytes: usize) -> bool {
-        bytes == 0
-            || self.pulled_bytes <= self.half_bytes / 2
-            || self.pulled_bytes + 2 * bytes <= self.half_bytes
+    fn meets(&self, need: Need) -> bool {
+        match need {
+            Need::Nothing => true,
+            Need::RoomIfSoon => {
+                !self.is_turning_over || self.extra_bytes() >= PULL_BYTES_MAX.min(self.half_bytes / 2)
+            }
+            Need::Room => self.pulled_bytes <= self.half_bytes,
+        }
+    }
+
+    /// What a pull may take to save round trips. Half of the room is kept for messages that cannot be pulled without it.
+    fn extra_bytes(&self) -> usize {
+        (self.half_bytes / 2).saturating_sub(self.pulled_bytes)
+    }
+
+    fn least_bytes(&self, puller: &Puller) -> Option<usize> {
+        puller.owed.least_bytes(self.own_bytes / 2)
     }
 
     pub(super) fn next_pull(&mut self, now: Duration) -> Option<Pull> {
         let conn = self.next_in_line()?;
         let puller = self.remove(conn)?;
-        // Half of the room is kept for messages that cannot be pulled without it.
-        let extra = (self.half_bytes / 2).saturating_sub(self.pulled_bytes);
-        let bytes_max = (self.own_bytes + extra).min(PULL_BYTES_MAX);
-        let (mut count, mut bytes) = (0, 0);
-        for size in puller.owed.iter().map(|size| *size as usize) {
-            if count > 0 && bytes + size > bytes_max {
-                break;
-            }
-            (count, bytes) = (count + 1, bytes + size);
-        }
-        let pull = puller.pull(count);
+        let room_bytes = (self.own_bytes + self.extra_bytes()).max(self.least_bytes(&puller)?);
+        let (wanted, bytes) = puller.owed.plan(room_bytes);
+        let pull = puller.pull(wanted);
         self.pulled_bytes += bytes.saturating_sub(self.own_bytes);
         self.asked_load.add(pull.group, bytes);
-        self.asked.insert(conn, Asked { count, progress_at: now, following: Vec::new() });
+        self.asked.insert(conn, Asked { rest: wanted, progress_at: now, following: Vec::new() });
         self.pullers.insert(conn, Puller { pulled_bytes: bytes, place: None, ..puller });
         Some(pull)
     }
 
     /// Whether this is the next delivery of a connection's pull. If so, it counts as given; call [`Allowance::end_pull`] next.
     pub(super) fn take_pulled(&mut self, conn: ConnId, seq: DeliverySeq, now: Duration) -> bool {
-        let puller = self.pullers.get_mut(&conn).filter(|puller| puller.first == seq);
+        let puller = self.pullers.get_mut(&conn).filter(|puller| puller.owed.first() == seq);
         let Some((puller, asked)) = puller.zip(self.asked.get_mut(&conn)) else { return false };
-        puller.owed.pop_front();
-        puller.first = DeliverySeq(seq.0 + 1);
-        (asked.count, asked.progress_at) = (asked.count - 1, now);
+        let Wanted::Deliveries(count) = asked.rest else { return false };
+        puller.owed.pop();
+        (asked.rest, asked.progress_at) = (Wanted::Deliveries(count - 1), now);
         true
+    }
+
+    /// As [`Allowance::take_pulled`], for a piece. If it is the awaited one: how much of its payload is still missing.
+    pub(super) fn take_piece(
+        &mut self,
+        conn: ConnId,
+        seq: DeliverySeq,
+        offset: u32,
+        bytes: usize,
+    ) -> Option<u32> {
+        let bytes = u32::try_from(bytes).ok()?;
+        let puller = self.pullers.get_mut(&conn).filter(|puller| puller.owed.first() == seq)?;
+        let asked =
+            self.asked.get_mut(&conn).filter(|asked| asked.rest == Wanted::Piece { offset, bytes })?;
+        asked.rest = NOTHING;
+        Some(puller.owed.advance(bytes))
     }
 
     /// If a connection's pull is complete: the deliveries that follow it. The connection is to pause after them.
     pub(super) fn end_pull(&mut self, conn: ConnId) -> Option<Vec<SessionDelivery>> {
-        self.asked.get(&conn).filter(|asked| asked.count == 0)?;
+        self.asked.get(&conn).filter(|asked| asked.rest == NOTHING)?;
         let puller = self.pullers.get(&conn)?;
         self.asked_load.remove(puller.receiver.group, puller.pulled_bytes);
         self.asked.remove(&conn).map(|asked| asked.following)
     }
 
-    /// The rest of each pull that makes no progress.
-    pub(super) fn late_pulls(&mut self, now: Duration) -> Vec<Pull> {
+    /// Returns the rest of each pull that makes no progress.
+    pub(super) fn tick(&mut self, now: Duration) -> Vec<Pull> {
+        self.is_turning_over = std::mem::take(&mut self.freed_bytes) >= TURNOVER_BYTES_MIN;
         let late = self.asked.iter_mut().filter(|(_, asked)| now >= asked.progress_at + PULL_AGAIN_AFTER);
         late.filter_map(|(conn, asked)| {
             asked.progress_at = now;
-            Some(self.pullers.get(conn)?.pull(asked.count))
+            Some(self.pullers.get(conn)?.pull(asked.rest))
         })
         .collect()
     }
@@ -266,14 +311,8 @@ impl Allowance {
 }
 
 impl Puller {
-    fn pull(&self, count: u32) -> Pull {
+    fn pull(&self, wanted: Wanted) -> Pull {
         let Receiver { group, session, conn } = self.receiver;
-        Pull { group, session, conn, from: self.first, count }
+        Pull { group, session, conn, from: self.owed.first(), wanted }
     }
-}
-
-/// About the bytes that a delivery takes in its connection.
-pub(super) fn memory_of(delivery: &SessionDelivery) -> u32 {
-    let bytes = delivery.message.as_ref().map_or(0, Message::encoded_len) + DELIVERY_MEMORY_BYTES;
-    u32::try_from(bytes).unwrap_or(u32::MAX)
 }

@@ -8,11 +8,11 @@ use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
 use quorate_state::effect::Deliver;
-use quorate_state::{DeliverySeq, Incarnation, NodeId, Owner};
+use quorate_state::{DeliverySeq, GroupId, Incarnation, NodeId, Owner};
 
 use crate::limits::PULLS_WAITING_MAX;
 use crate::node::Node;
-use crate::peer::{PeerMessage, Pull};
+use crate::peer::{PayloadPiece, PeerMessage, Pull, Wanted};
 use crate::send_windows::Traffic;
 
 /// By the node that has asked.
@@ -28,7 +28,7 @@ impl Node {
     }
 
     pub(in crate::node) fn tick_pulls(&mut self, now: Duration) {
-        self.allowance.late_pulls(now).into_iter().for_each(|pull| self.send_pull(pull));
+        self.allowance.tick(now).into_iter().for_each(|pull| self.send_pull(pull));
     }
 
     fn send_pull(&mut self, pull: Pull) {
@@ -79,14 +79,41 @@ impl Node {
             if !self.windows.is_open(channel) || !self.may_read(pull.group, &deliver) {
                 return false;
             }
-            (pull.from, pull.count) = (DeliverySeq(deliver.seq.0 + 1), pull.count - 1);
-            self.add_to_batch(pull.group, deliver, channel);
+            match pull.wanted {
+                Wanted::Deliveries(count) => {
+                    (pull.from, pull.wanted) =
+                        (DeliverySeq(deliver.seq.0 + 1), Wanted::Deliveries(count - 1));
+                    self.add_to_batch(pull.group, deliver, channel);
+                }
+                Wanted::Piece { offset, bytes } => {
+                    self.send_payload_piece(pull.group, &deliver, offset, bytes);
+                    break;
+                }
+            }
         }
         true
     }
 
+    fn send_payload_piece(&mut self, group: GroupId, deliver: &Deliver, offset: u32, bytes: u32) {
+        let Some(mut delivery) = self.read_delivery(group, deliver) else { return };
+        let Some(message) = &mut delivery.message else { return };
+        let part = message.payload.get(offset as usize..).and_then(|rest| rest.get(..bytes as usize));
+        let Some(part) = part else { return };
+        message.payload = message.payload.slice_ref(part);
+        let Owner { node, incarnation, conn } = deliver.owner;
+        if node == self.id {
+            // No frame copies it, and a connection with a full window would keep the whole entry in memory.
+            *message = message.copied();
+        }
+        self.windows.charge((node, TRAFFIC), group.0, message.encoded_len());
+        self.send(
+            node,
+            PeerMessage::PayloadPiece(Box::new(PayloadPiece { incarnation, conn, offset, delivery })),
+        );
+    }
+
     fn next_pulled(&self, owner: Owner, pull: &Pull) -> Option<Deliver> {
-        if pull.count == 0 || self.is_pausing() {
+        if pull.wanted == Wanted::Deliveries(0) || self.is_pausing() {
             return None;
         }
         let next = self

@@ -11,11 +11,12 @@ use quorate_connection::limits::SHARED_PAYLOAD_BYTES_MIN;
 use quorate_state::control::PULLED_DELIVERIES_LEVEL;
 use quorate_state::{ConnId, DeliverySeq, GroupId, Incarnation, Message, NodeId, SessionId};
 
-use super::allowance::{Receiver, Verdict, memory_of};
+use super::allowance::{Receiver, Verdict};
+use super::owed::Size;
 use crate::edge::{ClientEvent, SessionDelivery};
 use crate::limits::PAYLOAD_SHARERS_MIN;
 use crate::node::Node;
-use crate::peer::PeerMessage;
+use crate::peer::{PayloadPiece, PeerMessage};
 
 /// How often a connection reports a gap.
 const RESYNC_EVERY: Duration = Duration::from_millis(100);
@@ -76,7 +77,7 @@ impl Node {
         connection.note_delivery(delivery.message.as_ref().map_or(0, Message::encoded_len));
         delivery.leaves_room = connection.may_gather_acknowledgements();
         // Flows are few, and their workers read at once.
-        let bytes = if is_counted && !connection.is_flow { memory_of(&delivery) } else { 0 };
+        let bytes = if is_counted && !connection.is_flow { Size::of(&delivery).total() } else { 0 };
         match self.allowance.admit(receiver, delivery, bytes, &mut connection.pushed_bytes) {
             Verdict::Deliver(delivery) if connection.open => {
                 self.client(conn, ClientEvent::Deliver(delivery))
@@ -92,7 +93,27 @@ impl Node {
         if !self.allowance.take_pulled(conn, delivery.seq, self.now) {
             return;
         }
-        self.client(conn, ClientEvent::Deliver(delivery));
+        self.give_pulled(conn, ClientEvent::Deliver(delivery));
+    }
+
+    /// A piece that is not the awaited one is a duplicate.
+    pub(in crate::node) fn receive_piece(&mut self, piece: PayloadPiece) {
+        let PayloadPiece { incarnation, conn, offset, delivery } = piece;
+        let Some(message) = delivery.message.as_ref().filter(|_| incarnation == self.incarnation) else {
+            return;
+        };
+        let payload = message.payload.clone();
+        match self.allowance.take_piece(conn, delivery.seq, offset, payload.len()) {
+            None => {}
+            Some(missing_bytes) if offset == 0 => {
+                self.give_pulled(conn, ClientEvent::Deliver(SessionDelivery { missing_bytes, ..delivery }));
+            }
+            Some(_) => self.give_pulled(conn, ClientEvent::Piece(payload)),
+        }
+    }
+
+    fn give_pulled(&mut self, conn: ConnId, event: ClientEvent) {
+        self.client(conn, event);
         if let Some(following) = self.allowance.end_pull(conn) {
             following.into_iter().for_each(|delivery| self.client(conn, ClientEvent::Deliver(delivery)));
             self.client(conn, ClientEvent::DeliveriesPaused);

@@ -38,7 +38,7 @@ impl Fleet {
     fn publish(&mut self, topic: &str, count: u64, bytes: usize) {
         for number in self.published + 1..=self.published + count {
             let targets =
-                vec![(GROUP, publish_command_with(number.to_string() + &" ".repeat(bytes), topic, false))];
+                vec![(GROUP, publish_command_with(format!("{number} {}", filling_of(bytes)), topic, false))];
             self.world.request(
                 self.node,
                 PUBLISHER,
@@ -54,8 +54,7 @@ impl Fleet {
     }
 
     fn unwritten_bytes(&self) -> usize {
-        let all = (1..=self.size).flat_map(|conn| deliveries(self.unwritten(conn)));
-        all.map(|delivery| delivery.message.as_ref().unwrap().payload.len()).sum()
+        (1..=self.size).flat_map(|conn| self.unwritten(conn)).filter_map(payload).map(Bytes::len).sum()
     }
 
     /// The client reads what it has. Returns whether the node waited for that.
@@ -68,7 +67,8 @@ impl Fleet {
         assert!(pauses <= 1);
         self.written.insert(conn, self.world.events(self.node, conn).len());
         if pauses == 1 {
-            self.world.request(self.node, conn, ClientRequest::DeliveriesWritten);
+            let lacks_payload = self.payloads(conn).last().is_some_and(|(_, missing)| *missing > 0);
+            self.world.request(self.node, conn, ClientRequest::DeliveriesWritten { lacks_payload });
         }
         pauses == 1
     }
@@ -91,12 +91,38 @@ impl Fleet {
         self.world.drain();
     }
 
+    /// What a connection has been given of each payload, and how much of it is missing.
+    fn payloads(&self, conn: u64) -> Vec<(Vec<u8>, usize)> {
+        let mut all: Vec<(Vec<u8>, usize)> = Vec::new();
+        for event in self.world.events(self.node, conn) {
+            let Some(part) = payload(event) else { continue };
+            if let ClientEvent::Deliver(delivery) = event {
+                all.push((part.to_vec(), delivery.missing_bytes as usize));
+            } else {
+                let (begun, missing) = all.last_mut().unwrap();
+                begun.extend_from_slice(part);
+                *missing -= part.len();
+            }
+        }
+        all
+    }
+
+    /// The messages that a connection has whole.
     fn numbers(&self, conn: u64) -> Vec<u64> {
-        self.world
-            .delivered(self.node, conn)
-            .iter()
-            .map(|payload| payload.split(' ').next().unwrap().parse().unwrap())
-            .collect()
+        let number = |(payload, _): (Vec<u8>, usize)| {
+            let payload = String::from_utf8(payload).unwrap();
+            let (number, filling) = payload.split_once(' ').unwrap();
+            assert!(filling == filling_of(filling.len()), "the payload of {number} is damaged");
+            number.parse().unwrap()
+        };
+        self.payloads(conn).into_iter().filter(|(_, missing)| *missing == 0).map(number).collect()
+    }
+
+    /// The client reads until nothing more comes.
+    fn read_on(&mut self, conn: u64) {
+        while self.read(conn) {
+            self.world.drain();
+        }
     }
 
     fn assert_all_have_all(&self) {
@@ -116,6 +142,19 @@ fn client(number: u64) -> String {
     (0..1000).map(|salt| format!("device-{number}-{salt}")).find(|name| home(name) == GROUP).unwrap()
 }
 
+/// Letters with a prime period, so that a piece in the wrong place shows.
+fn filling_of(bytes: usize) -> String {
+    ('a'..='w').cycle().take(bytes).collect()
+}
+
+fn payload(event: &ClientEvent) -> Option<&Bytes> {
+    match event {
+        ClientEvent::Deliver(delivery) => Some(&delivery.message.as_ref()?.payload),
+        ClientEvent::Piece(piece) => Some(piece),
+        _ => None,
+    }
+}
+
 fn deliveries(events: &[ClientEvent]) -> impl Iterator<Item = &crate::edge::SessionDelivery> {
     events
         .iter()
@@ -130,7 +169,7 @@ fn slow_fleet_gets_everything_in_order_within_the_allowance() {
         fleet.world.sent_bytes.clear();
         let most = fleet.read_all();
         assert!(most <= ALLOWANCE_BYTES + 30 * limits::CONNECTION_DELIVERY_BYTES_MIN, "{most}");
-        assert!(fleet.world.sent_bytes.values().sum::<usize>() <= 300 * bytes, "each is pulled once");
+        assert!(fleet.world.sent_bytes.values().sum::<usize>() <= 310 * bytes, "each is pulled once");
         fleet.assert_all_have_all();
         (1..=30).for_each(|conn| fleet.acknowledge(conn));
         assert!(fleet.is_idle());
@@ -147,50 +186,127 @@ fn nothing_is_pulled_below_level_3_nor_a_payload_that_many_share() {
 }
 
 #[test]
-fn stalled_clients_hold_up_only_large_messages_and_only_until_they_close() {
-    let mut fleet = Fleet::new(4, 3);
-    for conn in 1..=3 {
+fn stalled_clients_hold_up_nobody_and_each_has_something_to_take() {
+    let mut fleet = Fleet::new(20, 3);
+    for conn in 1..=20 {
         fleet.publish(&conn.to_string(), 1, ALLOWANCE_BYTES);
         fleet.read(conn);
     }
-    fleet.publish("4", 5, 10_000);
-    while fleet.read(4) {
-        fleet.world.drain();
-    }
-    assert_eq!([1, 2, 3, 4].map(|conn| fleet.numbers(conn).len()), [1, 1, 0, 5]);
-    for conn in [2, 1, 3, 4] {
+    fleet.world.drain();
+    assert!((2..=20).all(|conn| fleet.payloads(conn).len() == 1), "only output has a deadline");
+    assert!(fleet.unwritten_bytes() <= ALLOWANCE_BYTES + 20 * limits::CONNECTION_DELIVERY_BYTES_MIN);
+    fleet.publish("20", 1, 1_000_000);
+    fleet.read_on(20);
+    assert_eq!(fleet.numbers(20), [20, 21]);
+    for conn in 1..=20 {
         fleet.world.request(fleet.node, conn, ClientRequest::Closed { expiry: None, normal: true });
-        fleet.world.drain();
-        assert_eq!(fleet.numbers(3), [3]);
     }
+    fleet.world.drain();
     assert!(fleet.is_idle());
 }
 
 #[test]
-fn spare_memory_widens_the_allowance_and_smaller_messages_pass_larger_ones() {
+fn large_message_waits_for_room_only_while_others_free_it_quickly() {
+    let mut fleet = Fleet::new(3, 3);
+    let tick = |fleet: &mut Fleet| {
+        fleet.world.event(NodeId(fleet.node), Event::Tick);
+        fleet.world.drain();
+    };
+    fleet.publish("1", 3, 1_000_000);
+    fleet.read_on(1);
+    tick(&mut fleet);
+    for (conn, bytes) in [(1, 1_000_000), (2, 1_000_000), (3, 200_000)] {
+        fleet.publish(&conn.to_string(), 1, bytes);
+        assert!(fleet.read(conn));
+        fleet.world.drain();
+    }
+    let begun = |fleet: &Fleet| [1, 2, 3].map(|conn| fleet.payloads(conn).len());
+    assert_eq!(begun(&fleet), [4, 0, 1]);
+    tick(&mut fleet);
+    assert_eq!(begun(&fleet), [4, 1, 1], "the first client has stalled");
+}
+
+#[test]
+fn message_whose_topic_is_too_long_for_a_small_piece_waits_for_room() {
+    let (mut fleet, topic) = (Fleet::new(4, 3), "t".repeat(60_000));
+    fleet.publish("1", 1, ALLOWANCE_BYTES);
+    for conn in 2..=4 {
+        let filters = vec![subscription(&topic)];
+        fleet.world.request(fleet.node, conn, ClientRequest::Subscribe { packet_id: PacketId::MIN, filters });
+    }
+    fleet.world.drain();
+    fleet.publish(&topic, 1, 20_000);
+    assert!((2..=4).all(|conn| fleet.read(conn)));
+    fleet.world.drain();
+    assert_eq!([2, 3, 4].map(|conn| fleet.payloads(conn).len()), [1, 1, 0]);
+    fleet.read_all();
+    assert!((2..=4).all(|conn| fleet.numbers(conn) == [2]));
+}
+
+#[test]
+fn rest_of_a_declined_message_is_not_pulled() {
+    let mut fleet = Fleet::new(1, 3);
+    fleet.publish("all", 3, ALLOWANCE_BYTES);
+    fleet.read(1);
+    fleet.world.drain();
+    fleet.written.insert(1, fleet.world.events(fleet.node, 1).len());
+    fleet.acknowledge(1);
+    fleet.world.request(fleet.node, 1, ClientRequest::DeliveriesWritten { lacks_payload: false });
+    fleet.read_all();
+    assert_eq!(fleet.numbers(1), [1, 3]);
+}
+
+#[test]
+fn pull_that_is_answered_twice_gives_its_piece_once() {
+    let mut fleet = Fleet::new(1, 3);
+    fleet.publish("all", 3, ALLOWANCE_BYTES);
+    let mut pulls = Vec::new();
+    while fleet.read(1) {
+        for (from, to, message) in &fleet.world.network {
+            if let PeerMessage::Pull(incarnation, pull) = message {
+                pulls.push((*from, *to, *incarnation, *pull));
+            }
+        }
+        for (from, to, incarnation, pull) in &pulls {
+            fleet.world.network.push_front((*from, *to, PeerMessage::Pull(*incarnation, *pull)));
+        }
+        fleet.world.drain();
+    }
+    assert!(pulls.len() > 4);
+    fleet.assert_all_have_all();
+}
+
+#[test]
+fn spare_memory_widens_the_allowance() {
     let mut fleet = Fleet::new(20, 3);
     fleet.world.event(NodeId(fleet.node), Event::SpareMemory(4 * ALLOWANCE_BYTES));
     for conn in 1..=20 {
-        fleet.publish(&conn.to_string(), 1, if conn < 20 { 100_000 } else { 30_000 });
+        fleet.publish(&conn.to_string(), 1, 100_000);
         fleet.read(conn);
     }
     fleet.world.drain();
-    let served: Vec<u64> = (1..=20).flat_map(|conn| fleet.numbers(conn)).collect();
-    assert_eq!(served, [1, 2, 3, 4, 5, 6, 7, 8, 20], "five are pushed, and the others pulled");
+    let whole: Vec<u64> = (1..=20).flat_map(|conn| fleet.numbers(conn)).collect();
+    assert_eq!(
+        whole,
+        [1, 2, 3, 4, 5, 6, 7],
+        "five are pushed, two are pulled whole, and the others in pieces"
+    );
 }
 
 #[test]
 fn pull_survives_its_loss_and_the_death_of_its_leader() {
-    for kills in [false, true] {
+    for (kills, bytes) in [(false, 50_000), (true, 50_000), (false, 150_000), (true, 150_000)] {
         let mut fleet = Fleet::new(1, 3);
-        fleet.publish("all", 10, 50_000);
+        fleet.publish("all", 10, bytes);
+        assert!(fleet.read(1));
+        fleet.world.drain();
         assert!(fleet.read(1));
         fleet.world.network.clear();
         if kills {
             fleet.world.kill(fleet.leader);
         }
-        let (node, before) = (fleet.node, fleet.numbers(1).len());
-        fleet.world.until("the next message", |world| world.delivered(node, 1).len() > before);
+        let (node, before) = (fleet.node, fleet.world.events(fleet.node, 1).len());
+        fleet.world.until("the answer", |world| world.events(node, 1).len() > before);
         fleet.read_all();
         fleet.assert_all_have_all();
     }

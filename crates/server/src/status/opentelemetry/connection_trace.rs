@@ -119,7 +119,7 @@ impl ConnectionTrace {
                 | ClientRequest::Declined { .. }
                 | ClientRequest::HandedOver(_)
                 | ClientRequest::RetainedTaken
-                | ClientRequest::DeliveriesWritten
+                | ClientRequest::DeliveriesWritten { .. }
                 | ClientRequest::SentAway
                 | ClientRequest::Closed { .. } => (),
             }
@@ -146,7 +146,8 @@ impl ConnectionTrace {
             ClientEvent::PublishApplied { number, outcome } => self.applied(*number.get(), *outcome, now),
             ClientEvent::Deliver(delivery) => {
                 if let Some(message) = &delivery.message
-                    && let Some(span) = self.delivery(message, "session", delivery.qos, now)
+                    && let Some(span) =
+                        self.delivery(message, delivery.missing_bytes, "session", delivery.qos, now)
                 {
                     if self.deliveries.len() >= SPANS_OPEN_MAX {
                         self.telemetry.end(span);
@@ -162,6 +163,7 @@ impl ConnectionTrace {
             | ClientEvent::Subscribed { .. }
             | ClientEvent::Unsubscribed { .. }
             | ClientEvent::Retained { .. }
+            | ClientEvent::Piece(_)
             | ClientEvent::DeliveriesPaused
             | ClientEvent::RetainedGiven
             | ClientEvent::RetainedEnqueued(_)
@@ -173,7 +175,7 @@ impl ConnectionTrace {
 
     /// A message reached the connection directly and was given to the client.
     pub fn direct(&mut self, message: &Message, qos: QoS, now: Duration) {
-        if let Some(mut span) = self.delivery(message, "direct", qos, now) {
+        if let Some(mut span) = self.delivery(message, 0, "direct", qos, now) {
             span.ended_ns = self.telemetry.wall_ns(now);
             self.telemetry.end(span);
         }
@@ -289,7 +291,7 @@ impl ConnectionTrace {
             kind: SpanKind::Server,
             began_ns: self.telemetry.wall_ns(self.read_at),
             ended_ns: 0,
-            attributes: self.about(message, message.qos),
+            attributes: self.about(message, 0, message.qos),
             links: vec![(self.place.trace, self.place.span)],
             error: None,
         })
@@ -314,12 +316,19 @@ impl ConnectionTrace {
         self.committed.push(publish);
     }
 
-    fn delivery(&mut self, message: &Message, path: &str, qos: QoS, now: Duration) -> Option<Span> {
+    fn delivery(
+        &mut self,
+        message: &Message,
+        missing_bytes: u32,
+        path: &str,
+        qos: QoS,
+        now: Duration,
+    ) -> Option<Span> {
         let place = Place::of_message(message);
         if !self.telemetry.takes(&place) {
             return None;
         }
-        let mut attributes = self.about(message, qos);
+        let mut attributes = self.about(message, missing_bytes, qos);
         attributes.push(("quorate.path", text(path)));
         Some(Span {
             trace: place.trace,
@@ -344,11 +353,11 @@ impl ConnectionTrace {
         }
     }
 
-    fn about(&self, message: &Message, qos: QoS) -> Vec<(&'static str, Value)> {
+    fn about(&self, message: &Message, missing_bytes: u32, qos: QoS) -> Vec<(&'static str, Value)> {
         let mut attributes = vec![
             ("messaging.system", text("mqtt")),
             ("messaging.destination.name", text(message.topic.as_str())),
-            ("messaging.message.body.size", number(u64::try_from(message.payload.len()).unwrap_or(u64::MAX))),
+            ("messaging.message.body.size", number(message.payload.len() as u64 + u64::from(missing_bytes))),
             ("mqtt.qos", number(qos as u64)),
         ];
         if let Some(client_id) = &self.client_id {
