@@ -12,6 +12,7 @@ fn topic(number: usize) -> String {
     format!("plant/{number:04}/cmd")
 }
 
+/// Other clients must connect first: on a busy machine, so many routes can cost a debug build its lease for a moment, which closes its listener.
 fn subscribed_gateway(cluster: &Cluster, session: &Connect) -> Raw {
     let (mut gateway, _) = Raw::connect(cluster.node(2).mqtt_port, session).unwrap();
     let filters: Vec<String> = (0..FILTERS).map(topic).collect();
@@ -23,8 +24,8 @@ fn subscribed_gateway(cluster: &Cluster, session: &Connect) -> Raw {
 #[test]
 fn explanation_names_only_nodes_that_have_a_subscriber() {
     let cluster = Cluster::start("summary-explained", 3).unwrap();
-    let _gateway = subscribed_gateway(&cluster, &Connect::durable("gateway"));
     let (mut pump, _) = Raw::connect(cluster.node(1).mqtt_port, &Connect::durable("pump")).unwrap();
+    let _gateway = subscribed_gateway(&cluster, &Connect::durable("gateway"));
     pump.subscribe(&topic(FILTERS)).unwrap();
     let explain = |place, number| -> RouteExplanation {
         let (_, body) = cluster.get(place, &format!("/v1/route?topic={}", topic(number))).unwrap();
@@ -38,11 +39,11 @@ fn explanation_names_only_nodes_that_have_a_subscriber() {
 #[test]
 fn gateway_gets_exactly_its_qos_0_messages_before_and_after_its_node_is_killed() {
     let mut cluster = Cluster::start("summary-routes", 3).unwrap();
+    let (mut publisher, _) = Raw::connect(cluster.node(0).mqtt_port, &Connect::transient("office")).unwrap();
     let session = Connect::durable("gateway");
     let mut gateway = subscribed_gateway(&cluster, &session);
     gateway.unsubscribe(&topic(FILTERS - 2)).unwrap();
 
-    let (mut publisher, _) = Raw::connect(cluster.node(0).mqtt_port, &Connect::transient("office")).unwrap();
     publisher.send(&publish_bytes(&topic(FILTERS), b"on", false, Some(1))).unwrap();
     assert!(matches!(
         publisher.read().unwrap(),
