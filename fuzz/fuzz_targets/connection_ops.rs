@@ -1,4 +1,4 @@
-//! Any mix of what a client sends and a broker decides: no panic, whole packets out, and silence after the end.
+//! Any mix of what a client sends and a broker decides: no panic, whole packets out, payloads unchanged, and silence after the end.
 //!
 //! Input: operations, see the loop. Tokens are given back in order, as the connection demands.
 #![cfg_attr(not(test), no_main)]
@@ -11,8 +11,11 @@ use quorate_codec::{
     Ack, Connect, Limits, Packet, PacketId, ProtocolVersion, Publish, PublishQoS, ReasonCode, Role, Text,
     TopicName, decode, encode,
 };
+use quorate_connection::limits::SHARED_PAYLOAD_BYTES_MIN;
 use quorate_connection::{Accept, Config, Connection, Delivery, Event, PublishToken, Reading};
 use quorate_fuzz::Bytes;
+
+const VERSIONS: [ProtocolVersion; 3] = [ProtocolVersion::V31, ProtocolVersion::V311, ProtocolVersion::V5];
 
 #[cfg(not(test))]
 libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz(input));
@@ -33,6 +36,12 @@ struct Run {
     input: BytesMut,
     tokens: VecDeque<PublishToken>,
     received: Vec<PacketId>,
+    /// Output that ends within a packet.
+    unread: BytesMut,
+    /// Of the deliveries that the client has yet to read, as far as they were given.
+    payloads: VecDeque<Vec<u8>>,
+    /// What the first of them lacks: nothing passes its gap.
+    missing_bytes: usize,
     connected: bool,
     was_closed: bool,
 }
@@ -49,7 +58,7 @@ fn ack(packet_id: PacketId, failed: bool) -> Ack {
 
 impl Run {
     fn new(bytes: &mut Bytes<'_>) -> Run {
-        let version = [ProtocolVersion::V31, ProtocolVersion::V311, ProtocolVersion::V5][bytes.below(3)];
+        let version = VERSIONS[bytes.below(3)];
         let config = Config { receive_max: u16::from(bytes.byte()) % 5, ..Config::default() };
         Run {
             connection: Connection::new(config, Duration::ZERO),
@@ -58,6 +67,9 @@ impl Run {
             input: BytesMut::new(),
             tokens: VecDeque::new(),
             received: Vec::new(),
+            unread: BytesMut::new(),
+            payloads: VecDeque::new(),
+            missing_bytes: 0,
             connected: false,
             was_closed: false,
         }
@@ -119,28 +131,7 @@ impl Run {
                 };
                 let _ = self.connection.release(packet_id);
             }
-            11 => {
-                let topic = TopicName::new(Text::from_static("t/1")).unwrap();
-                let qos = match bytes.below(3) {
-                    0 => PublishQoS::AtMostOnce,
-                    1 => PublishQoS::AtLeastOnce(id(bytes)),
-                    _ => PublishQoS::ExactlyOnce(id(bytes)),
-                };
-                let payload = &bytes.slice(30).to_vec().into();
-                let (dup, retain) = (bytes.flag(), bytes.flag());
-                let delivery = Delivery {
-                    topic: &topic,
-                    qos,
-                    dup,
-                    retain,
-                    identifiers: &[],
-                    expiry_s: None,
-                    forwarded: &[],
-                    payload,
-                    missing_bytes: 0,
-                };
-                let _ = self.connection.deliver(&delivery);
-            }
+            11 => self.deliver(bytes),
             12 => {
                 self.now += Duration::from_millis(u64::from(bytes.byte()) * 400);
                 self.connection.handle_timeout(self.now);
@@ -153,6 +144,7 @@ impl Run {
             }
             14 if bytes.below(4) == 0 => self.connection.close(ReasonCode::SERVER_SHUTTING_DOWN),
             15 if bytes.below(8) == 0 => self.connection.handle_eof(),
+            15 if self.missing_bytes > 0 && !self.connection.is_closed() => self.continue_payload(bytes),
             _ => self.feed(),
         }
         while let Some(event) = self.connection.poll_event() {
@@ -169,21 +161,82 @@ impl Run {
         }
     }
 
+    fn deliver(&mut self, bytes: &mut Bytes<'_>) {
+        let topic = TopicName::new(Text::from_static("t/1")).unwrap();
+        let qos = match bytes.below(3) {
+            0 => PublishQoS::AtMostOnce,
+            1 => PublishQoS::AtLeastOnce(id(bytes)),
+            _ => PublishQoS::ExactlyOnce(id(bytes)),
+        };
+        let mut payload = bytes.slice(30).to_vec();
+        let (choice, retain) = (bytes.byte(), bytes.flag());
+        if choice % 8 >= 6 {
+            payload.resize(SHARED_PAYLOAD_BYTES_MIN, choice);
+        }
+        let may_lack = qos != PublishQoS::AtMostOnce && self.missing_bytes == 0;
+        let missing_bytes = if may_lack { usize::from(choice / 2).saturating_sub(96) } else { 0 };
+        let delivery = Delivery {
+            topic: &topic,
+            qos,
+            dup: choice % 2 == 1,
+            retain,
+            identifiers: &[],
+            expiry_s: None,
+            forwarded: &[],
+            payload: &payload.clone().into(),
+            missing_bytes,
+        };
+        if self.connection.deliver(&delivery).is_ok() {
+            self.payloads.push_back(payload);
+            self.missing_bytes += missing_bytes;
+        }
+    }
+
+    fn continue_payload(&mut self, bytes: &mut Bytes<'_>) {
+        let piece = bytes.slice(16);
+        self.connection.continue_payload(piece.to_vec().into());
+        if let Some(rest) = self.missing_bytes.checked_sub(piece.len()) {
+            self.payloads.front_mut().unwrap().extend_from_slice(piece);
+            self.missing_bytes = rest;
+        } else {
+            assert!(self.connection.is_closed(), "a piece that is too long ends the connection");
+        }
+    }
+
+    /// Reads the output as the client does.
+    fn read(&mut self) {
+        let limits = Limits::of_protocol();
+        while let Some(packet) = decode(&mut self.unread, self.version, Role::Server, &limits).unwrap() {
+            if let Packet::Publish(publish) = packet {
+                assert_eq!(Some(publish.payload.to_vec()), self.payloads.pop_front());
+            }
+        }
+        let is_complete = self.missing_bytes == 0;
+        assert_eq!(self.unread.is_empty(), is_complete, "only a gap splits a packet: {:?}", self.unread);
+        assert_eq!(self.payloads.is_empty(), is_complete, "only a gap holds a delivery back");
+    }
+
     fn check(&mut self) {
         let closed = self.connection.is_closed();
-        let output = self.connection.output().split();
+        let mut output = BytesMut::new();
+        while self.connection.has_output() {
+            output.unsplit(self.connection.output().split());
+        }
         assert!(!self.was_closed || output.is_empty(), "nothing is added after the end");
         // A client that has left is still answered for what it sent before.
         self.was_closed |= closed && !self.connection.takes_answers();
-        // A CONNECT that is refused at once was perhaps of another version than this run's.
-        let versions = [ProtocolVersion::V31, ProtocolVersion::V311, ProtocolVersion::V5];
-        let fits = |version| self.version == version || !self.connected;
-        let whole = versions.into_iter().filter(|version| fits(*version)).any(|version| {
-            let mut output = output.clone();
-            while let Ok(Some(_)) = decode(&mut output, version, Role::Server, &Limits::of_protocol()) {}
-            output.is_empty()
-        });
-        assert!(whole, "whole packets that a server may send: {output:?}");
+        if self.connected {
+            self.unread.extend_from_slice(&output);
+            self.read();
+        } else {
+            // A CONNECT that is refused at once was perhaps of another version than this run's.
+            let whole = VERSIONS.into_iter().any(|version| {
+                let mut output = output.clone();
+                while let Ok(Some(_)) = decode(&mut output, version, Role::Server, &Limits::of_protocol()) {}
+                output.is_empty()
+            });
+            assert!(whole, "whole packets that a server may send: {output:?}");
+        }
         if closed {
             assert_eq!(self.connection.poll_timeout(), None);
             assert!(!self.connection.wants_read());
