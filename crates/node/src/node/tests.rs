@@ -48,6 +48,7 @@ mod send_windows;
 mod shares;
 mod summary_routes;
 mod takeover;
+mod times;
 mod transfer;
 mod wills;
 

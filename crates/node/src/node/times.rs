@@ -35,16 +35,14 @@ impl WallClock {
 }
 
 impl Node {
-    /// The shell has read the wall clock. Peers whose links came up before the first reading have been told nothing yet.
+    /// The shell has read the wall clock.
     pub(super) fn wall_clock_read(&mut self, wall: WallTime) {
         // Each group must note at once that the clock was set.
         if self.wall_clock.now(self.now).is_some_and(|expected| expected.0.abs_diff(wall.0) >= ORIGIN_STEP_MS)
         {
             self.beat.stir(self.now);
         }
-        if self.wall_clock.read.replace((wall, self.now)).is_none() {
-            self.peers_up.clone().into_iter().for_each(|peer| self.tell_times(peer));
-        }
+        self.wall_clock.read = Some((wall, self.now));
     }
 
     /// What the wall clock shows, if the cluster's level lets it count. After a start, control may not have come to that level again when
@@ -62,6 +60,8 @@ impl Node {
         let wall = self.wall_time();
         if self.wall_clock_is_new() {
             self.groups.wake_all();
+            // Links that came up before the first reading, or before the level, have carried no time. A new leader would wait for it.
+            self.peers_up.clone().into_iter().for_each(|peer| self.tell_times(peer));
         }
         self.wall_clock.counted = wall.is_some();
         wall

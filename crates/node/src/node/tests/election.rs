@@ -1,7 +1,6 @@
 //! Leaders that fall silent while their links stay up, and links that come up.
 
 use super::*;
-use crate::consensus::time::WallTime;
 use crate::limits::{ELECTION_TICKS, HEIR_JITTER_TICKS};
 
 impl World {
@@ -68,15 +67,4 @@ fn link_that_comes_up_deposes_no_leader() {
     let later = world.now + Duration::from_secs(2);
     world.until("later", |world| world.now >= later);
     assert_eq!(world.leaders(NodeId(3)), before);
-}
-
-#[test]
-fn peers_that_were_linked_before_the_first_reading_of_the_wall_clock_hear_of_it_at_once() {
-    let mut world = World::new(3);
-    world.until("ready", World::ready);
-    for expected in [&[2, 3][..], &[]] {
-        world.event(NodeId(1), Event::WallClock(WallTime(1_000_000)));
-        let times = world.network.drain(..).filter(|(.., message)| matches!(message, PeerMessage::Times(_)));
-        assert_eq!(times.map(|(_, to, _)| to.0).collect::<Vec<_>>(), expected);
-    }
 }
