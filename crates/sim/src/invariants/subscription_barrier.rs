@@ -7,6 +7,8 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_node::limits::RETAINED_STALL_MAX;
+
 use super::Broken;
 use super::subscriptions::{Span, Subscriptions};
 use crate::network::RETRANSMISSION_MS_MAX;
@@ -73,6 +75,7 @@ fn check_calm(
             }
             // A client may leave before a slow commit (D2), or before the message has reached the front of its queue.
             let due = acked.max(backlog_ends(history, sent, client, *id, acked));
+            let due = due.max(wait_behind_retained_ends(history, client, publish.first));
             let until = span.until.max(due + NEXT_WITHIN);
             if subscriptions.certainly(client, fits, Span { until, ..span }) {
                 let what = format!("client {client} was subscribed but never got {id:?}");
@@ -106,10 +109,30 @@ fn backlog_ends(
     last.map_or(Duration::ZERO, |entry| entry.at)
 }
 
+/// Live messages wait behind retained ones while those make progress (decision 0054). This is when that wait ends at the latest,
+/// if the client's connection got only retained messages from `since` on.
+fn wait_behind_retained_ends(history: &History, client: u32, since: Duration) -> Duration {
+    let mut ends = Duration::ZERO;
+    for entry in history.entries.iter().filter(|entry| entry.at >= since) {
+        match &entry.event {
+            Event::Delivered(delivery) if delivery.client == client => {
+                if !delivery.retain {
+                    return Duration::ZERO;
+                }
+                ends = entry.at + RETAINED_STALL_MAX;
+            }
+            Event::Lost { client: lost, .. } if *lost == client => break,
+            _ => {}
+        }
+    }
+    ends
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::invariants::testing::*;
+    use crate::oracle::Delivery;
 
     #[test]
     fn message_after_unsuback_is_flagged() {
@@ -167,6 +190,24 @@ mod tests {
         };
         assert_eq!(judged(1400), Ok(()));
         assert!(judged(1700).is_err(), "it was still there after the acknowledgement");
+    }
+
+    #[test]
+    fn client_that_leaves_amid_its_retained_messages_misses_nothing() {
+        let retained = |conn| Event::Delivered(Delivery { retain: true, ..delivery(conn, 9, 7) });
+        let judged = |events: Vec<(u64, Event)>| {
+            let mut history = record(vec![connecting(1), subscribing(), subscribed(), sent(1), acked(1)]);
+            (history.calm, history.clients[0].durable) = (true, false);
+            events.into_iter().for_each(|(at_ms, event)| history.push(Duration::from_millis(at_ms), event));
+            check(&history).is_ok()
+        };
+        assert!(judged(vec![(900, retained(1)), (1500, lost(1))]));
+        assert!(!judged(vec![(900, retained(1)), (2100, lost(1))]), "they had stalled");
+        assert!(
+            !judged(vec![(900, retained(1)), (950, delivered(1, 2, 8)), (1500, lost(1))]),
+            "live ones flowed"
+        );
+        assert!(!judged(vec![(1500, lost(1)), (1600, retained(2))]), "they were for its next connection");
     }
 
     #[test]
