@@ -119,6 +119,9 @@ fn wait_behind_retained_ends(history: &History, client: u32, since: Duration) ->
                 if !delivery.retain {
                     return Duration::ZERO;
                 }
+                if entry.at > ends.max(since + RETAINED_STALL_MAX) {
+                    break;
+                }
                 ends = entry.at + RETAINED_STALL_MAX;
             }
             Event::Lost { client: lost, .. } if *lost == client => break,
@@ -203,6 +206,10 @@ mod tests {
         };
         assert!(judged(vec![(900, retained(1)), (1500, lost(1))]));
         assert!(!judged(vec![(900, retained(1)), (2100, lost(1))]), "they had stalled");
+        assert!(
+            !judged(vec![(200, retained(1)), (1400, retained(1)), (1500, lost(1))]),
+            "a stall ends the wait"
+        );
         assert!(
             !judged(vec![(900, retained(1)), (950, delivered(1, 2, 8)), (1500, lost(1))]),
             "live ones flowed"
