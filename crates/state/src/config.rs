@@ -12,7 +12,7 @@ use crate::wire::{DecodeError, Reader};
 /// What happens to a message for a session whose queue is full.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Overflow {
-    /// The oldest queued messages make room. The default: no publisher waits for an absent subscriber.
+    /// The oldest queued messages make room, so no publisher waits for an absent subscriber.
     #[default]
     DropOldest,
     /// The new message is not queued for this session.

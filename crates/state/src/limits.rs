@@ -9,6 +9,9 @@ pub const QUEUE_BLOCK_MESSAGES: u64 = 512;
 /// Queued messages per allocation. With its reference counts, a chunk then fills the allocator's class of 768 bytes.
 pub const QUEUE_CHUNK_MESSAGES: usize = 31;
 
+/// Sessions per allocation.
+pub const SESSIONS_PER_PAGE: usize = 128;
+
 /// Live messages that a session defers behind retained ones. With one more, all of them enter the queue. They are part of one
 /// checkpoint record: 460 kB at most.
 pub const DEFERRED_MESSAGES_MAX: u64 = 20_000;

@@ -29,6 +29,14 @@ fn split(index: LogIndex) -> (u64, u16) {
     (index.0 / LIVE_CHUNK_ENTRIES, place)
 }
 
+/// Nearly all references are made to the latest entry.
+fn search_from_end(list: &[(u16, u64)], place: u16) -> Result<usize, usize> {
+    match list.last() {
+        Some(last) if last.0 == place => Ok(list.len() - 1),
+        Some(_) | None => list.binary_search_by_key(&place, |entry| entry.0),
+    }
+}
+
 impl Live {
     /// `count` more references into the entry.
     pub(crate) fn add(&mut self, index: LogIndex, count: u64) {
@@ -83,7 +91,7 @@ impl Live {
 impl Chunk {
     fn add(&mut self, place: u16, count: u64) {
         match self {
-            Self::Sparse(list) => match list.binary_search_by_key(&place, |entry| entry.0) {
+            Self::Sparse(list) => match search_from_end(list, place) {
                 Ok(at) => {
                     let entry = list.get_mut(at).expect("found at this place");
                     entry.1 = entry.1.checked_add(count).expect("fewer than 2^64 references to an entry");

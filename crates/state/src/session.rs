@@ -6,7 +6,6 @@
 //! time; the owner table lists exactly the sessions with a connection.
 //! Limits: `PartitionConfig::sessions_max`.
 
-use std::collections::HashMap; // lookup only
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
@@ -20,7 +19,7 @@ use crate::drops::Drops;
 use crate::encode::{POSITIONS, flag_and_voucher, issuer, put_flag_and_voucher, put_issuer};
 use crate::expiry::{SessionTimers, session_end, will_due};
 use crate::flow::{Flow, FlowKind};
-use crate::hash::{NumberState, client_hash};
+use crate::hash::client_hash;
 use crate::identifiers::IdentifierSets;
 use crate::ids::{Epoch, Incarnation, NodeId, Owner, SessionId, Timestamp};
 use crate::inbound::Inbound;
@@ -32,6 +31,9 @@ use crate::reply::{expiry, owner, put_expiry, put_owner};
 use crate::session_subscriptions::Subscriptions;
 use crate::will::{HeldWill, message_ref, put_message_ref};
 use crate::wire::{DecodeError, Reader, put_text};
+use table::Table;
+
+mod table;
 
 /// What of a session differs from the checkpoint.
 pub(crate) mod dirty {
@@ -88,7 +90,7 @@ pub(crate) struct Session {
     pub(crate) stored: bool,
 }
 
-const _: () = assert!(size_of::<Session>() <= 256, "the allocator's next class has 320 bytes");
+const _: () = assert!(size_of::<Session>() <= 256, "a page of them fills a class of the allocator");
 
 impl Session {
     pub(crate) fn identity(&self) -> Identity {
@@ -305,8 +307,7 @@ impl DirtySessions {
 /// All sessions of a partition.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Sessions {
-    /// Point lookups only.
-    by_id: HashMap<SessionId, Box<Session>, NumberState>,
+    by_id: Table,
     by_client: BTreeMap<Arc<str>, SessionId>,
     by_owner: BTreeMap<(NodeId, Incarnation), BTreeSet<SessionId>>,
     timers: SessionTimers,
@@ -320,12 +321,12 @@ impl Sessions {
     }
 
     pub(crate) fn get(&self, id: SessionId) -> Option<&Session> {
-        self.by_id.get(&id).map(|session| &**session)
+        self.by_id.get(id)
     }
 
     /// The session to be changed, with the marks for the checkpoint.
     pub(crate) fn get_mut(&mut self, id: SessionId) -> Option<(&mut Session, &mut DirtySessions)> {
-        self.by_id.get_mut(&id).map(|session| (&mut **session, &mut self.dirty))
+        self.by_id.get_mut(id).map(|session| (session, &mut self.dirty))
     }
 
     pub(crate) fn by_client(&self, client_id: &str) -> Option<&Session> {
@@ -406,12 +407,12 @@ impl Sessions {
         let id = session.id;
         self.by_client.insert(Arc::clone(&session.client_id), id);
         self.link(id, session.schedule());
-        self.by_id.insert(id, Box::new(session));
+        self.by_id.insert(session);
     }
 
     /// Takes a session out of all tables.
-    pub(crate) fn remove(&mut self, id: SessionId) -> Option<Box<Session>> {
-        let session = self.by_id.remove(&id)?;
+    pub(crate) fn remove(&mut self, id: SessionId) -> Option<Session> {
+        let session = self.by_id.remove(id)?;
         self.by_client.remove(&session.client_id);
         self.unlink(id, session.schedule());
         self.dirty.0.remove(&id);
@@ -428,7 +429,7 @@ impl Sessions {
 
     /// Changes what decides on owner table and timers.
     fn reschedule(&mut self, id: SessionId, change: impl FnOnce(&mut Session)) {
-        let Some(session) = self.by_id.get_mut(&id) else { return };
+        let Some(session) = self.by_id.get_mut(id) else { return };
         let before = session.schedule();
         change(session);
         let after = session.schedule();

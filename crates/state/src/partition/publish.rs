@@ -110,10 +110,11 @@ impl Partition {
             return true;
         }
         // A loop that only reads lets the processor fetch many sessions at once, and they are then in its cache for the copies.
+        // Only `get_mut` remembers which session comes next.
         let is_plain = |one: &Matched| {
             self.sessions
-                .get(one.session)
-                .is_some_and(|session| is_below_quotas(&self.config, session, reference.bytes))
+                .get_mut(one.session)
+                .is_some_and(|(session, _)| is_below_quotas(&self.config, session, reference.bytes))
         };
         if matched.iter().all(is_plain) {
             return true;
