@@ -14,7 +14,11 @@ type Change = (Vec<u8>, Option<Vec<u8>>);
 /// Changed records.
 #[derive(Default, Debug)]
 pub struct Changes {
-    encoded: Vec<Change>,
+    /// Keys and contents, one after another. Thousands of small allocations would be cold when the worker makes them, for another thread
+    /// has freed their predecessors.
+    encoded: Vec<u8>,
+    /// The length of each key and content.
+    lengths: Vec<(usize, Option<usize>)>,
     /// Written after those.
     blocks: Vec<(Vec<u8>, Block)>,
 }
@@ -34,8 +38,10 @@ impl Changes {
         changes
     }
 
-    pub(crate) fn push(&mut self, change: Change) {
-        self.encoded.push(change);
+    pub(crate) fn push(&mut self, (key, content): Change) {
+        self.lengths.push((key.len(), content.as_ref().map(Vec::len)));
+        self.encoded.extend(key);
+        self.encoded.extend(content.unwrap_or_default());
     }
 
     pub(crate) fn push_block(&mut self, key: Vec<u8>, block: Option<Block>) {
@@ -46,27 +52,34 @@ impl Changes {
     }
 
     pub(crate) fn into_keys(self) -> impl Iterator<Item = Vec<u8>> {
-        self.encoded.into_iter().map(|(key, _)| key).chain(self.blocks.into_iter().map(|(key, _)| key))
+        let keys: Vec<_> = self.records().map(|(key, _)| key).collect();
+        keys.into_iter().chain(self.blocks.into_iter().map(|(key, _)| key))
     }
 
     /// The size of all keys and contents, once encoded.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        let encoded =
-            self.encoded.iter().map(|(key, content)| key.len() + content.as_ref().map_or(0, Vec::len));
-        encoded.chain(self.blocks.iter().map(|(key, block)| key.len() + block.encoded_len())).sum()
+        self.encoded.len()
+            + self.blocks.iter().map(|(key, block)| key.len() + block.encoded_len()).sum::<usize>()
     }
 
     /// Each key, with its content or `None` for deletion. This can take too long for a thread that serves clients.
     #[must_use]
-    pub fn encode(mut self) -> Vec<Change> {
-        self.encoded.extend(self.blocks.into_iter().map(|(key, block)| (key, Some(block.encode()))));
-        self.encoded
+    pub fn encode(self) -> Vec<Change> {
+        let mut changes: Vec<Change> = self.records().collect();
+        changes.extend(self.blocks.into_iter().map(|(key, block)| (key, Some(block.encode()))));
+        changes
+    }
+
+    fn records(&self) -> impl Iterator<Item = Change> {
+        let mut rest = self.encoded.as_slice();
+        let mut take = move |length| rest.split_off(..length).expect("so much was pushed").to_vec();
+        self.lengths.iter().map(move |(key, content)| (take(*key), content.map(&mut take)))
     }
 }
 
 impl Extend<Change> for Changes {
     fn extend<T: IntoIterator<Item = Change>>(&mut self, changes: T) {
-        self.encoded.extend(changes);
+        changes.into_iter().for_each(|change| self.push(change));
     }
 }

@@ -12,10 +12,12 @@ use std::ops::Bound;
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_codec::{Text, TopicName};
 
-use crate::dirty_keys::DirtyKeys;
 use crate::expiry::Expires;
 use crate::ids::{LogIndex, MessageRef, Timestamp};
 use crate::wire::{DecodeError, Reader};
+use registers::Registers;
+
+mod registers;
 
 /// The retained message of a topic.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -27,11 +29,9 @@ pub(crate) struct RetainedMessage {
 /// All retained messages of a partition.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Retained {
-    topics: BTreeMap<Box<str>, RetainedMessage>,
+    topics: Registers,
     /// Topics whose message expires, in order of time.
     timers: BTreeSet<(Expires, Box<str>)>,
-    /// Topics that differ from the checkpoint.
-    dirty: DirtyKeys<Box<str>>,
 }
 
 /// One topic of a page: name, message, remaining lifetime in seconds.
@@ -68,13 +68,12 @@ impl Retained {
     }
 
     pub(crate) fn contains(&self, topic: &str) -> bool {
-        self.topics.contains_key(topic)
+        self.topics.contains(topic)
     }
 
     /// Stores a message; returns the one it replaces.
     pub(crate) fn put(&mut self, topic: &str, message: RetainedMessage) -> Option<RetainedMessage> {
-        let before = self.topics.insert(topic.into(), message);
-        self.dirty.put(topic.into(), before.is_some());
+        let before = self.topics.put(topic, message);
         if let Some(before) = before {
             self.cancel_timer(topic, before.expires);
         }
@@ -86,9 +85,8 @@ impl Retained {
 
     /// Deletes a topic's message; returns it.
     pub(crate) fn remove(&mut self, topic: &str) -> Option<RetainedMessage> {
-        let (name, before) = self.topics.remove_entry(topic)?;
+        let before = self.topics.remove(topic)?;
         self.cancel_timer(topic, before.expires);
-        self.dirty.delete(name);
         Some(before)
     }
 
@@ -113,8 +111,8 @@ impl Retained {
         self.remove(&topic)
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &RetainedMessage)> {
-        self.topics.iter().map(|(topic, message)| (&**topic, message))
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, RetainedMessage)> {
+        self.topics.iter_from(Bound::Unbounded)
     }
 
     /// Up to `max` messages whose topics match, in byte order of the topics, after one of them, none from after `until`.
@@ -134,9 +132,8 @@ impl Retained {
             None => Bound::Included(Cow::Borrowed(literal_start(filter))),
         };
         while items.len() < max {
-            let range = (from.as_ref().map(|from| &**from), Bound::Unbounded);
             let mut skip = None;
-            for (topic, message) in self.topics.range::<str, _>(range) {
+            for (topic, message) in self.topics.iter_from(from.as_ref().map(|from| &**from)) {
                 examined += 1;
                 match compare(filter, topic) {
                     Comparison::Match if message.expires.is_past(now) || message.message.index > until => {}
@@ -174,7 +171,7 @@ impl Retained {
     ) -> Option<String> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let mut last = None;
-        for (at, (topic, message)) in self.topics.range::<str, _>((from, Bound::Unbounded)).enumerate() {
+        for (at, (topic, message)) in self.topics.iter_from(from).enumerate() {
             if at == examined_max {
                 return last.map(str::to_owned);
             }
@@ -200,27 +197,26 @@ impl Retained {
 
     /// How many topics have changed since the last checkpoint.
     pub(crate) fn changed(&self) -> usize {
-        self.dirty.len()
+        self.topics.changed()
     }
 
     /// Topics that differ from the checkpoint, with their content or `None`; from now on the checkpoint has them.
     pub(crate) fn changes(&mut self) -> impl Iterator<Item = (Box<str>, Option<Vec<u8>>)> {
-        self.dirty.take().map(|topic| {
-            let content = self.topics.get(&topic).map(RetainedMessage::encode);
-            (topic, content)
-        })
+        self.topics
+            .take_changes()
+            .map(|(topic, message)| (topic, message.as_ref().map(RetainedMessage::encode)))
     }
 
-    /// From all topics of a checkpoint. They are sorted, so this searches for none of them, and fills the nodes of the tree.
+    /// From all topics of a checkpoint, in order.
     pub(crate) fn restore(topics: Vec<(Box<str>, RetainedMessage)>) -> Self {
-        let mut retained = Retained { topics: topics.into_iter().collect(), ..Retained::default() };
+        let mut retained = Retained { topics: Registers::restore(topics), ..Retained::default() };
         retained.timers = retained.expiring();
         retained
     }
 
     fn expiring(&self) -> BTreeSet<(Expires, Box<str>)> {
-        let expiring = self.topics.iter().filter(|(_, message)| message.expires != Expires::NEVER);
-        expiring.map(|(topic, message)| (message.expires, topic.clone())).collect()
+        let expiring = self.iter().filter(|(_, message)| message.expires != Expires::NEVER);
+        expiring.map(|(topic, message)| (message.expires, topic.into())).collect()
     }
 
     /// Panics when an invariant does not hold.
