@@ -32,10 +32,24 @@ const _: () = assert!(size_of::<Register>() == size_of::<RetainedMessage>(), "th
 #[derive(Clone, Debug)]
 struct Change {
     topic: Box<str>,
-    /// `None` deletes.
-    message: Option<RetainedMessage>,
+    message: MessageRef,
+    expires: Expires,
+    /// That message is gone.
+    deletes: bool,
     /// The checkpoint has the topic, and no other change deletes it.
     is_stored: bool,
+}
+
+const _: () = assert!(size_of::<Change>() <= 40, "each partition holds thousands until its checkpoint");
+
+impl Change {
+    fn new(topic: Box<str>, RetainedMessage { message, expires }: RetainedMessage, is_stored: bool) -> Self {
+        Self { topic, message, expires, deletes: false, is_stored }
+    }
+
+    fn message(&self) -> Option<RetainedMessage> {
+        (!self.deletes).then_some(RetainedMessage { message: self.message, expires: self.expires })
+    }
 }
 
 impl Register {
@@ -88,17 +102,13 @@ impl Registers {
             Entry::Occupied(mut occupied) => {
                 let before = *occupied.get();
                 if let Some(change) = before.change(topic, &mut self.changes) {
-                    change.message = Some(message);
+                    (change.message, change.expires) = (message.message, message.expires);
                     return Some(occupied.insert(Register::new(message, before.place)).message());
                 }
                 Some(occupied.insert(Register::new(message, end)).message())
             }
         };
-        self.changes.push(Change {
-            topic: topic.into(),
-            message: Some(message),
-            is_stored: before.is_some(),
-        });
+        self.changes.push(Change::new(topic.into(), message, before.is_some()));
         before
     }
 
@@ -106,8 +116,10 @@ impl Registers {
     pub(super) fn remove(&mut self, topic: &str) -> Option<RetainedMessage> {
         let (topic, register) = self.topics.remove_entry(topic)?;
         match register.change(&topic, &mut self.changes) {
-            None => self.changes.push(Change { topic, message: None, is_stored: true }),
-            Some(change) if change.is_stored => change.message = None,
+            None => {
+                self.changes.push(Change { deletes: true, ..Change::new(topic, register.message(), true) })
+            }
+            Some(change) if change.is_stored => change.deletes = true,
             Some(_) => self.forget_change(register.place),
         }
         Some(register.message())
@@ -116,7 +128,7 @@ impl Registers {
     fn forget_change(&mut self, place: u32) {
         self.changes.swap_remove(place as usize);
         // The topic of a deletion may have a register again, but that belongs to another change.
-        if let Some(moved) = self.changes.get(place as usize).filter(|moved| moved.message.is_some()) {
+        if let Some(moved) = self.changes.get(place as usize).filter(|moved| !moved.deletes) {
             self.topics.get_mut(&moved.topic).expect("a message has a register").place = place;
         }
     }
@@ -129,8 +141,11 @@ impl Registers {
     /// Each topic that differs from the checkpoint, once and in no order, with its message or `None`. From now on the checkpoint has them.
     pub(super) fn take_changes(&mut self) -> impl Iterator<Item = (Box<str>, Option<RetainedMessage>)> {
         let changes = std::mem::take(&mut self.changes).into_iter();
-        let latest = changes.filter(|change| change.message.is_some() || !self.contains(&change.topic));
-        latest.map(|change| (change.topic, change.message))
+        let latest = changes.filter(|change| !change.deletes || !self.contains(&change.topic));
+        latest.map(|change| {
+            let message = change.message();
+            (change.topic, message)
+        })
     }
 }
 
