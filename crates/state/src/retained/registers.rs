@@ -1,8 +1,9 @@
 //! The retained message of each topic, and what of them the next checkpoint must write or delete.
 //!
-//! Each register knows its place in the list of changes. A publish thus searches one tree, and a checkpoint none.
+//! Each register knows its place in the list of changes. A publish thus searches one tree, and a checkpoint searches only for deletions.
 //! Owns: both. Does not: know about time or filters.
 //! Invariants: the list has at most one message and one deletion for a topic, and a deletion only if the checkpoint has the topic.
+//! See: docs/decisions/0099-state-is-laid-out-for-the-cache.md.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -159,7 +160,7 @@ mod tests {
 
     fn message(number: u64) -> RetainedMessage {
         let message = MessageRef { index: LogIndex(number), offset: 0, bytes: 1 };
-        RetainedMessage { message, expires: Expires::NEVER }
+        RetainedMessage { message, expires: Expires(u32::try_from(number).unwrap()) }
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //! A broadcast visits them in order of their numbers. With an allocation each, those of all partitions would mix, and every visit would
 //! wait for memory. Owns: where each session lies. Does not: iterate; places differ between replicas.
 //! Invariants: all pages but the last are full, and none is empty. Growth moves one page at most. Limits: `SESSIONS_PER_PAGE`.
+//! See: docs/decisions/0099-state-is-laid-out-for-the-cache.md.
 
 use std::collections::HashMap; // lookup only
 
