@@ -123,6 +123,8 @@ pub enum ClientRequest {
         /// Packet identifiers, in order.
         packet_ids: Vec<PacketId>,
     },
+    /// A large session was resumed, and its CONNACK has had time to leave: the node may now count the routes of its filters.
+    RouteResumed,
     /// Answer to `ClientEvent::RetainedGiven`: the client has room for more.
     RetainedTaken,
     /// Answer to `ClientEvent::DeliveriesPaused`: the connection holds no message of its partition.
@@ -159,6 +161,7 @@ impl ClientRequest {
             | Self::Acknowledged { .. }
             | Self::Declined { .. }
             | Self::HandedOver(_)
+            | Self::RouteResumed
             | Self::RetainedTaken
             | Self::DeliveriesWritten { .. }
             | Self::Closed { .. }
@@ -187,6 +190,7 @@ impl ClientRequest {
             | ClientRequest::Received { .. }
             | ClientRequest::Acknowledged { .. }
             | ClientRequest::HandedOver(_)
+            | ClientRequest::RouteResumed
             | ClientRequest::RetainedTaken
             | ClientRequest::DeliveriesWritten { .. }
             | ClientRequest::SentAway

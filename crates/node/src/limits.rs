@@ -112,7 +112,7 @@ pub const PREFETCH_AFTER: u8 = 8;
 /// A longer pause between two of them ends the row: that client is not waiting for commits.
 pub const PREFETCH_PAUSE_MAX: Duration = Duration::from_millis(100);
 
-/// Subscriptions of a resumed session that are indexed before CONNACK, and in each later step. Publishers wait for a step.
+/// A resumed session with more subscriptions is indexed after CONNACK, so many in each step. Publishers wait for a step.
 pub const RESUMED_AT_ONCE_MAX: usize = 128;
 
 /// Connections whose subscriptions are not all indexed; matching a topic searches the list of each. Further ones are indexed at once.

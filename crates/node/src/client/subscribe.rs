@@ -30,8 +30,10 @@ pub(super) struct Subscribing {
     filters: BTreeSet<TopicFilter>,
     /// Stands in for `filters` until one is added or removed.
     resumed: SubscriptionList,
-    /// How many of the resumed subscriptions the local table has yet to index, at most.
-    unindexed: usize,
+    /// How many more steps the local table needs to index the resumed subscriptions, at most.
+    index_steps: u32,
+    /// The node has yet to be asked for their routes.
+    is_unrouted: bool,
     subscribes: ThinDeque<PendingSubscribe>,
     /// UNSUBSCRIBE packets without UNSUBACK.
     unsubscribes: usize,
@@ -102,12 +104,16 @@ impl Subscribing {
     }
 
     /// Has the local table index more of the resumed subscriptions, unless it has other work. Returns whether some are left.
+    /// The call that queues the CONNACK gives it other work, so the first step comes after the write.
     pub(super) fn index_more(&mut self, out: &mut ClientOutput) -> bool {
-        if self.unindexed > 0 && out.local.is_empty() {
-            self.unindexed = self.unindexed.saturating_sub(RESUMED_AT_ONCE_MAX);
+        if self.index_steps > 0 && out.local.is_empty() {
+            if std::mem::take(&mut self.is_unrouted) {
+                out.requests.push(ClientRequest::RouteResumed);
+            }
+            self.index_steps -= 1;
             out.local.push(LocalChange::Index);
         }
-        self.unindexed > 0
+        self.index_steps > 0
     }
 
     pub(super) fn release_buffers(&mut self) {
@@ -183,7 +189,11 @@ impl Client {
     pub(super) fn resume_subscriptions(&mut self, subscriptions: SubscriptionList, out: &mut ClientOutput) {
         if !subscriptions.is_empty() {
             self.subscribing.resumed = subscriptions.clone();
-            self.subscribing.unindexed = subscriptions.len().saturating_sub(RESUMED_AT_ONCE_MAX);
+            if subscriptions.len() > RESUMED_AT_ONCE_MAX {
+                let steps = subscriptions.len().div_ceil(RESUMED_AT_ONCE_MAX);
+                self.subscribing.index_steps = u32::try_from(steps).unwrap_or(u32::MAX);
+                self.subscribing.is_unrouted = true;
+            }
             let (client, durable) = (self.client_hash, !self.is_transient());
             out.local.push(LocalChange::AddAll { subscriptions, client, durable });
         }

@@ -95,7 +95,7 @@ enum End {
 
 impl Node {
     pub(super) fn client_request(&mut self, conn: ConnId, request: ClientRequest, now: Duration) {
-        self.route_resumed();
+        self.route_resumed(conn);
         match request {
             // Unanswered, so the client sends it again when it has reconnected.
             ClientRequest::Publish { .. }
@@ -164,6 +164,7 @@ impl Node {
                 }
             }
             ClientRequest::DeliveriesWritten { lacks_payload } => self.allowance.written(conn, lacks_payload),
+            ClientRequest::RouteResumed => {}
             ClientRequest::RetainedTaken => self.retained_taken(conn, now),
             ClientRequest::Closed { expiry, normal } => {
                 self.closed(conn, expiry, if normal { End::Normal } else { End::Lost });

@@ -176,9 +176,7 @@ pub(super) struct Connections {
     /// Filters of closed connections that still count only because control was busy.
     pub(super) overdue: VecDeque<(TopicFilter, RouteTarget)>,
     /// Large sessions that were just resumed, and whose filters are not in `routes` yet.
-    pub(super) unrouted: Vec<(ConnId, SubscriptionList)>,
-    /// A turn has ended since then.
-    pub(super) unrouted_is_due: bool,
+    pub(super) unrouted: BTreeMap<ConnId, SubscriptionList>,
     pub(super) subscribes: Subscribes,
     /// What partitions said of the first filters of a packet with many.
     pub(super) parts: Parts,

@@ -47,13 +47,14 @@ impl Node {
         if is_flow || subscriptions.len() <= RESUMED_AT_ONCE_MAX {
             self.add_local_routes(conn, subscriptions);
         } else {
-            self.connections.unrouted.push((conn, subscriptions.clone()));
+            self.connections.unrouted.insert(conn, subscriptions.clone());
         }
     }
 
-    /// Counts the filters that have waited: in the next turn, and before any request of a client.
-    pub(super) fn route_resumed(&mut self) {
-        for (conn, subscriptions) in std::mem::take(&mut self.connections.unrouted) {
+    /// Counts the filters that have waited, before the connection's next request. In an earlier turn, this could take the core that is to
+    /// write the CONNACK. See: docs/decisions/0101-the-connection-asks-for-resumed-routes.md.
+    pub(super) fn route_resumed(&mut self, conn: ConnId) {
+        if let Some(subscriptions) = self.connections.unrouted.remove(&conn) {
             self.add_local_routes(conn, &subscriptions);
         }
     }

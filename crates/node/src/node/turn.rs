@@ -23,9 +23,6 @@ impl Node {
     /// [`Node::has_work`].
     pub fn turn(&mut self, now: Duration) {
         self.now = now;
-        if self.connections.unrouted_is_due {
-            self.route_resumed();
-        }
         self.turn.copies_left = self.copies_per_step();
         self.pace.begin_turn(self.copies_per_step());
         // Each pass may hand this node messages to itself.
@@ -58,7 +55,6 @@ impl Node {
                 break;
             }
         }
-        self.connections.unrouted_is_due = !self.connections.unrouted.is_empty();
         self.tell_granted();
         self.emit();
     }
@@ -95,7 +91,7 @@ impl Node {
     /// carried out the actions, and taken in what has come meanwhile.
     pub fn has_work(&self) -> bool {
         debug_assert!(!(self.is_settled && self.has_work_for_a_pass()), "work without an event");
-        self.connections.unrouted_is_due || (!self.is_settled && self.has_work_for_a_pass())
+        !self.is_settled && self.has_work_for_a_pass()
     }
 
     fn has_work_for_a_pass(&self) -> bool {

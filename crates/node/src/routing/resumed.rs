@@ -39,10 +39,11 @@ impl Unindexed {
 }
 
 impl Routing {
-    /// Puts the first subscriptions of a connection in force.
+    /// Puts the subscriptions of a connection in force.
     pub(super) fn resume(&mut self, conn: ConnId, list: SubscriptionList, client: u64, durable: bool) {
-        let may_wait = durable && self.unindexed.len() < UNINDEXED_SESSIONS_MAX;
-        let count = if may_wait { RESUMED_AT_ONCE_MAX.max(list.shared().end) } else { list.len() };
+        let is_large = list.len() > RESUMED_AT_ONCE_MAX;
+        let may_wait = is_large && durable && self.unindexed.len() < UNINDEXED_SESSIONS_MAX;
+        let count = if may_wait { list.shared().end } else { list.len() };
         self.unindexed.insert(conn, Unindexed { conn, client, durable, list, first: 0 });
         self.index(conn, count);
     }

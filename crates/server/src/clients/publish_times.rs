@@ -41,6 +41,7 @@ impl PublishTimes {
                 | ClientRequest::Received { .. }
                 | ClientRequest::Acknowledged { .. }
                 | ClientRequest::HandedOver(_)
+                | ClientRequest::RouteResumed
                 | ClientRequest::RetainedTaken
                 | ClientRequest::DeliveriesWritten { .. }
                 | ClientRequest::SentAway

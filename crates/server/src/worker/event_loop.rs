@@ -251,6 +251,7 @@ impl Worker {
                 | ClientRequest::HandedOver(_)
                 | ClientRequest::RetainedTaken
                 | ClientRequest::DeliveriesWritten { .. }
+                | ClientRequest::RouteResumed
                 | ClientRequest::SentAway
                 | ClientRequest::Closed { .. } => (),
             }

@@ -1,8 +1,10 @@
 //! A gateway with more similar filters than a node announces one by one. See: docs/decisions/0090-summary-routes.md.
 
+use std::time::Duration;
+
 use quorate_api::RouteExplanation;
-use quorate_tests::Cluster;
 use quorate_tests::raw::{Connect, Packet, Raw, publish_bytes, subscribe_bytes};
+use quorate_tests::{Cluster, DEADLINE, wait_at_most};
 
 /// More than `FAMILY_ROUTES_MAX`.
 const FILTERS: usize = 4200;
@@ -69,4 +71,18 @@ fn gateway_gets_exactly_its_qos_0_messages_before_and_after_its_node_is_killed()
     // Its route follows those of the resumed filters.
     gateway.subscribe("barrier").unwrap();
     check(&mut gateway);
+}
+
+#[test]
+fn gateway_that_resumes_on_another_node_gets_qos_0_without_sending_anything() {
+    let cluster = Cluster::start("summary-silent", 3).unwrap();
+    let (mut publisher, _) = Raw::connect(cluster.node(0).mqtt_port, &Connect::transient("office")).unwrap();
+    let session = Connect::durable("gateway");
+    subscribed_gateway(&cluster, &session).disconnect().unwrap();
+    let (mut gateway, _) = Raw::connect(cluster.node(1).mqtt_port, &session).unwrap();
+    let got = wait_at_most(DEADLINE, "a route to the gateway's new node", || {
+        publisher.send(&publish_bytes(&topic(FILTERS - 1), b"on", false, None)).unwrap();
+        gateway.read_within(Duration::from_millis(20)).unwrap()
+    });
+    assert!(matches!(got.unwrap(), Some(Packet::Publish(got)) if got.topic == topic(FILTERS - 1)));
 }

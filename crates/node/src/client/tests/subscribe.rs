@@ -261,7 +261,9 @@ fn large_session_gets_its_connack_first_and_is_indexed_in_steps() {
         SessionExpiry::Never,
         (0..count).map(one).collect(),
     );
-    for _ in 0..3 {
+    let asks_for_routes = |request: &&ClientRequest| matches!(request, ClientRequest::RouteResumed);
+    assert_eq!(harness.out.requests.iter().filter(asks_for_routes).count(), 0);
+    for _ in 0..4 {
         assert_eq!(
             (harness.routing.local_subscriptions(), harness.client.poll_timeout()),
             (count, Some(harness.now))
@@ -269,6 +271,7 @@ fn large_session_gets_its_connack_first_and_is_indexed_in_steps() {
         harness.call(|client, context, out, now| {
             client.handle_timeout(context, out, now);
             assert_eq!(out.local, [LocalChange::Index]);
+            assert_eq!(out.requests.iter().filter(asks_for_routes).count(), 1, "with the first step only");
         });
     }
     assert_ne!(harness.client.poll_timeout(), Some(harness.now));

@@ -256,6 +256,11 @@ fn large_session_gets_its_routes_on_another_node_and_leaves_none_behind() {
         pass(&mut world, limits::ROUTE_LINGER + limits::TICK);
         assert_eq!(direct_routes(&world), 0);
         assert!(world.connect(to, 1, "sub", DURABLE));
+        world.connect(to, 9, "other", SessionExpiry::AtClose);
+        world.request(to, 9, ClientRequest::Closed { expiry: None, normal: true });
+        world.drain();
+        assert_eq!(direct_routes(&world), 0, "its CONNACK may not have left yet");
+        world.request(to, 1, ClientRequest::RouteResumed);
         world.drain();
         assert_eq!(direct_routes(&world), limits::RESUMED_AT_ONCE_MAX + 1);
     }

@@ -28,7 +28,7 @@ fn resumed_subscriptions_are_in_force_and_can_be_changed_at_every_step_of_their_
         add("z", ONE, "durable", 7),
         LocalChange::RemoveAll,
     ];
-    for (steps, last) in (0..4).flat_map(|steps| lasts.iter().map(move |last| (steps, last))) {
+    for (steps, last) in (0..5).flat_map(|steps| lasts.iter().map(move |last| (steps, last))) {
         let (mut resumed, mut plain, (all, each)) = (Routing::new(ME, 4), Routing::new(ME, 4), changes());
         resumed.apply_local(CONN, all);
         each.into_iter().for_each(|change| plain.apply_local(CONN, change));

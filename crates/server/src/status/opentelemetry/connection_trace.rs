@@ -118,6 +118,7 @@ impl ConnectionTrace {
                 | ClientRequest::Release { .. }
                 | ClientRequest::Declined { .. }
                 | ClientRequest::HandedOver(_)
+                | ClientRequest::RouteResumed
                 | ClientRequest::RetainedTaken
                 | ClientRequest::DeliveriesWritten { .. }
                 | ClientRequest::SentAway
