@@ -49,8 +49,14 @@ pub const CLIENT_INBOX_REQUESTS_MAX: usize = 4096;
 /// So many of them wake the worker even if none is urgent: a larger batch would save little more.
 pub const GATHERED_REQUESTS_MAX: usize = 256;
 
-/// The longest that a node short of CPU time gathers publishes. It does so only while a tenth of them take at least as long.
+/// The longest that a node short of CPU time gathers publishes.
 pub const GATHER_PERIOD: Duration = Duration::from_millis(3);
+
+/// How long into such a period the log waits, so that the entries of the other nodes share its first sync.
+pub const GATHER_SYNC_DELAY: Duration = Duration::from_micros(500);
+
+/// The p90 of publishes from which they may gather. It is below the period, or gathering would begin only once the machine has stalled.
+pub const SLOW_PUBLISH_MIN: Duration = Duration::from_millis(2);
 
 /// Publishes in such a period below which gathering saves too few commits.
 pub const GATHERED_PUBLISHES_MIN: u32 = 3;
@@ -58,8 +64,11 @@ pub const GATHERED_PUBLISHES_MIN: u32 = 3;
 /// The node is short of CPU time when its worker waits for a core for this share of the time.
 pub const CPU_WAIT_PERCENT_MIN: u32 = 30;
 
-/// How long gathering outlasts its reasons, which it also eases. Longer than the period of a CPU quota, usually 100 ms.
-pub const GATHER_FOR: Duration = Duration::from_millis(250);
+/// How long gathering outlasts its reasons, which it also eases. Each end may exhaust a CPU quota again, so ends must be rare.
+pub const GATHER_FOR: Duration = Duration::from_secs(1);
+
+/// Publishes for which a client stays patient after it last sent one without awaiting the one before. If it awaits them by now, each loses a period.
+pub const STREAMING_PUBLISHES: u8 = 8;
 
 /// A client that has not published for so long was not held up by its acknowledgements: gathering costs a tenth of its rate at most.
 pub const PUBLISHER_PAUSE_MIN: Duration = GATHER_PERIOD.saturating_mul(10);

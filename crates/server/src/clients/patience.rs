@@ -9,7 +9,7 @@ use std::time::Duration;
 use quorate_node::edge::{ClientRequest, SessionDelivery};
 
 use crate::inbox::Haste;
-use crate::limits::PUBLISHER_PAUSE_MIN;
+use crate::limits::{PUBLISHER_PAUSE_MIN, STREAMING_PUBLISHES};
 
 /// What a connection has shown of its pace. Its task has room for 8 bytes.
 pub struct Patience {
@@ -17,6 +17,8 @@ pub struct Patience {
     published_ms: u32,
     /// The most publishes that it has had open at once.
     open_max: u16,
+    /// For how many more publishes it counts as streaming.
+    streams_for: u8,
     /// What its last delivery said.
     has_room: bool,
 }
@@ -24,7 +26,7 @@ pub struct Patience {
 impl Patience {
     /// For a connection that was accepted at this time.
     pub fn new(accepted_at: Duration) -> Patience {
-        Patience { published_ms: wrapping_ms(accepted_at), open_max: 0, has_room: false }
+        Patience { published_ms: wrapping_ms(accepted_at), open_max: 0, streams_for: 0, has_room: false }
     }
 
     /// The node has a message for the client.
@@ -47,10 +49,13 @@ impl Patience {
     fn judge_publishes(&mut self, new: usize, open: usize, now: Duration) -> Haste {
         let before_ms = std::mem::replace(&mut self.published_ms, wrapping_ms(now));
         let has_paused = self.published_ms.wrapping_sub(before_ms) >= wrapping_ms(PUBLISHER_PAUSE_MIN);
-        // It has not waited for its earlier publishes, and could send more.
-        let is_streaming = new < open && open < usize::from(self.open_max);
+        // The first publish after each gathered batch finds none open. Were it urgent, the node would gather only every other one.
+        let overlaps = new < open;
+        let is_streaming = overlaps || self.streams_for > 0;
+        self.streams_for = if overlaps { STREAMING_PUBLISHES } else { self.streams_for.saturating_sub(1) };
+        let could_send_more = open < usize::from(self.open_max);
         self.open_max = self.open_max.max(u16::try_from(open).unwrap_or(u16::MAX));
-        if has_paused || is_streaming { Haste::Patient } else { Haste::Urgent }
+        if has_paused || (is_streaming && could_send_more) { Haste::Patient } else { Haste::Urgent }
     }
 }
 
@@ -87,6 +92,14 @@ mod tests {
     fn streaming_publisher_is_patient_until_its_window_may_be_full() {
         check(&[(1, 4, 4, Urgent), (2, 1, 2, Patient), (3, 1, 3, Patient), (4, 1, 4, Urgent)]);
         check(&[(1, 4, 4, Urgent), (2, 1, 5, Urgent), (3, 1, 4, Patient)]);
+    }
+
+    #[test]
+    fn streaming_publisher_stays_patient_for_a_few_publishes_that_find_none_open() {
+        let alone = (1..=u64::from(STREAMING_PUBLISHES)).map(|number| (2 + number, 1, 1, Patient));
+        let streamed: Vec<_> = [(1, 4, 4, Urgent), (2, 1, 2, Patient)].into_iter().chain(alone).collect();
+        check(&[&streamed[..], &[(20, 1, 1, Urgent), (21, 1, 2, Patient), (22, 1, 1, Patient)]].concat());
+        check(&[(1, 4, 4, Urgent), (2, 1, 2, Patient), (3, 4, 4, Urgent)]);
     }
 
     #[test]

@@ -29,6 +29,7 @@ pub struct LogQueue {
     beat: Arc<Heartbeat>,
     waiting: Option<Waiting>,
     is_full: bool,
+    not_before: Option<Instant>,
     /// Bytes that are on their way to the writer.
     queued: Arc<AtomicUsize>,
 }
@@ -53,7 +54,12 @@ fn bytes_of(record: &LogRecord) -> usize {
 impl LogQueue {
     /// Before this writer.
     pub fn new(jobs: SyncSender<LogJob>, beat: Arc<Heartbeat>) -> LogQueue {
-        LogQueue { jobs, beat, waiting: None, is_full: false, queued: Arc::default() }
+        LogQueue { jobs, beat, waiting: None, is_full: false, not_before: None, queued: Arc::default() }
+    }
+
+    /// Has the writer wait until then with the next batches, if it is idle.
+    pub fn delay_until(&mut self, time: Option<Instant>) {
+        self.not_before = time;
     }
 
     /// Has records appended after all that were given before.
@@ -133,7 +139,7 @@ impl LogQueue {
         let Waiting { ticket, records, sync, bytes } = waiting;
         self.queued.fetch_add(bytes, Ordering::Relaxed);
         let queued = QueuedBytes { bytes, all: Arc::clone(&self.queued) };
-        LogJob::Append { ticket, records, sync, queued }
+        LogJob::Append { ticket, records, sync, not_before: self.not_before, queued }
     }
 }
 

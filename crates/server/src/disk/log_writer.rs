@@ -41,6 +41,8 @@ pub enum LogJob {
         records: Vec<LogRecord>,
         /// Whether they must be synced.
         sync: bool,
+        /// More will come until then, and should share the sync.
+        not_before: Option<Instant>,
         /// What they count for until they are taken.
         queued: QueuedBytes,
     },
@@ -134,6 +136,13 @@ impl LogWriter {
 
     fn work(&mut self, jobs: &Receiver<LogJob>) -> Result<(), Stopping> {
         while let Ok(first) = jobs.recv() {
+            if let LogJob::Append { not_before: Some(time), .. } = first {
+                #[expect(
+                    clippy::disallowed_methods,
+                    reason = "waiting on the queue would wake it for each job"
+                )]
+                thread::sleep(time.saturating_duration_since(Instant::now()));
+            }
             let mut next = Some(first);
             while let Some(job) = next {
                 match job {
@@ -374,7 +383,10 @@ mod tests {
     use quorate_storage::{Disk, LogOptions};
 
     use super::*;
+    use crate::disk::log_queue::LogQueue;
+    use crate::inbox::heartbeat::Heartbeat;
     use crate::inbox::{Batch, Heed};
+    use crate::process::clock::Clock;
 
     const WAIT_MAX: Duration = Duration::from_secs(60);
 
@@ -390,7 +402,7 @@ mod tests {
     }
 
     fn append(ticket: u64, records: Vec<LogRecord>, sync: bool) -> LogJob {
-        LogJob::Append { ticket, records, sync, queued: QueuedBytes::default() }
+        LogJob::Append { ticket, records, sync, not_before: None, queued: QueuedBytes::default() }
     }
 
     fn reserve() -> Arc<DiskReserve> {
@@ -530,6 +542,20 @@ mod tests {
         answered.recv_timeout(WAIT_MAX).unwrap();
         writing.join().unwrap();
         assert_eq!(metrics.sync_underway(), None);
+    }
+
+    #[test]
+    fn delayed_append_is_not_synced_before_its_time() {
+        let (log, _) = Log::open(Arc::new(MemoryDisk::new()), LogOptions::default()).unwrap();
+        let (metrics, (sender, jobs)) = (Arc::new(Metrics::default()), sync_channel(2));
+        let mut queue = LogQueue::new(sender, Arc::new(Heartbeat::new(Clock::start())));
+        let time = Instant::now() + Duration::from_millis(200);
+        queue.delay_until(Some(time));
+        queue.append(1, vec![entry(1)], true);
+        drop(queue);
+        LogWriter::new(log, Arc::default(), metrics.clone(), reserve(), sync_channel(1).1).run(&jobs);
+        assert_eq!(metrics.log_syncs.value(), 1);
+        assert!(Instant::now() >= time);
     }
 
     #[test]

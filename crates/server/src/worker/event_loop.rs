@@ -207,6 +207,8 @@ impl Worker {
             self.gathering.begin_period(since_epoch(), now);
             self.context.metrics.worker_gatherings.add(1);
         }
+        let delay = self.gathering.delays_sync_until(now).filter(|_| self.context.links.is_some());
+        self.log.delay_until(delay.map(|until| self.context.clock.instant(until)));
     }
 
     /// The requests of clients that count now: those of the `least` haste, unless the node is busy.
@@ -249,9 +251,9 @@ impl Worker {
                 | ClientRequest::Declined { .. }
                 | ClientRequest::Received { .. }
                 | ClientRequest::HandedOver(_)
+                | ClientRequest::RouteResumed
                 | ClientRequest::RetainedTaken
                 | ClientRequest::DeliveriesWritten { .. }
-                | ClientRequest::RouteResumed
                 | ClientRequest::SentAway
                 | ClientRequest::Closed { .. } => (),
             }

@@ -2,11 +2,14 @@
 //!
 //! Owns: whether that pays, and until when they wait. Does not: know which clients can wait; see `clients::patience`.
 //! Invariants: no wait exceeds `GATHER_PERIOD`, whatever the wall clock does. A node with CPU time to spare never gathers.
-//! See: docs/decisions/0085-publishes-gather-when-cpu-time-is-short.md.
+//! See: docs/decisions/0085-publishes-gather-when-cpu-time-is-short.md, docs/decisions/0100-gathering-begins-early-and-lasts.md.
 
 use std::time::Duration;
 
-use crate::limits::{CPU_WAIT_PERCENT_MIN, GATHER_FOR, GATHER_PERIOD, GATHERED_PUBLISHES_MIN};
+use crate::limits::{
+    CPU_WAIT_PERCENT_MIN, GATHER_FOR, GATHER_PERIOD, GATHER_SYNC_DELAY, GATHERED_PUBLISHES_MIN,
+    SLOW_PUBLISH_MIN,
+};
 use crate::process::clock::until_multiple;
 use crate::status::metrics::HistogramCounts;
 
@@ -33,7 +36,7 @@ impl Gathering {
         let before = std::mem::replace(&mut self.times, times);
         let count = u32::try_from(times.count_since(&before)).unwrap_or(u32::MAX);
         let are_many = GATHER_PERIOD * count > span * GATHERED_PUBLISHES_MIN;
-        let are_slow = times.quantile_us(&before, 900).map(Duration::from_micros) >= Some(GATHER_PERIOD);
+        let are_slow = times.quantile_us(&before, 900).map(Duration::from_micros) >= Some(SLOW_PUBLISH_MIN);
         let waited_before = std::mem::replace(&mut self.cpu_wait, are_many.then(cpu_wait).flatten());
         let waited = self.cpu_wait.zip(waited_before).map(|(all, before)| all.saturating_sub(before));
         if are_slow && waited >= Some(span * CPU_WAIT_PERCENT_MIN / 100) {
@@ -55,6 +58,11 @@ impl Gathering {
     /// Until when publishes wait, if they do.
     pub fn holds_until(&self, now: Duration) -> Option<Duration> {
         (now < self.period_end).then_some(self.period_end)
+    }
+
+    /// Until when the log waits for the entries that other nodes make at the beginning of a period, if it does.
+    pub fn delays_sync_until(&self, now: Duration) -> Option<Duration> {
+        self.period_end.checked_sub(GATHER_PERIOD - GATHER_SYNC_DELAY).filter(|until| now < *until)
     }
 }
 
@@ -80,8 +88,9 @@ mod tests {
     fn gathering_needs_many_slow_publishes_and_a_lack_of_cpu_time() {
         for (case, gathering, pays) in [
             ("all three", after_load(60, 4, Some(15)), true),
+            ("commits that are shorter than a period", after_load(60, 2, Some(15)), true),
             ("few publishes", after_load(40, 4, Some(40)), false),
-            ("quick commits", after_load(600, 2, Some(40)), false),
+            ("quick commits", after_load(600, 1, Some(40)), false),
             ("a slow disk or link", after_load(600, 20, Some(14)), false),
             ("a system that does not say", after_load(600, 4, None), false),
         ] {
@@ -96,6 +105,17 @@ mod tests {
         // At rest, two ticks come at once.
         for now in [TICK, TICK] {
             gathering.look(HistogramCounts::default(), || panic!("asked"), now);
+        }
+    }
+
+    #[test]
+    fn log_waits_only_at_the_beginning_of_a_period() {
+        let (mut gathering, now, us) = (Gathering::default(), TICK, Duration::from_micros);
+        assert_eq!(gathering.delays_sync_until(Duration::ZERO), None);
+        for (since_epoch_us, wait_us) in [(9000, Some(500)), (9499, Some(1)), (9500, None), (11_999, None)] {
+            gathering.begin_period(us(since_epoch_us), now);
+            assert_eq!(gathering.delays_sync_until(now), wait_us.map(|wait_us| now + us(wait_us)));
+            assert_eq!(gathering.delays_sync_until(now + GATHER_SYNC_DELAY), None);
         }
     }
 
