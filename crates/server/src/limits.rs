@@ -55,7 +55,7 @@ pub const GATHER_PERIOD: Duration = Duration::from_millis(3);
 /// How long into such a period the log waits, so that the entries of the other nodes share its first sync.
 pub const GATHER_SYNC_DELAY: Duration = Duration::from_micros(500);
 
-/// The p90 of publishes from which they may gather. It is below the period, or gathering would begin only once the machine has stalled.
+/// The mean time of publishes from which they may gather. Quicker ones would lose more by waiting than they gain.
 pub const SLOW_PUBLISH_MIN: Duration = Duration::from_millis(2);
 
 /// Publishes in such a period below which gathering saves too few commits.
@@ -64,10 +64,19 @@ pub const GATHERED_PUBLISHES_MIN: u32 = 3;
 /// The node is short of CPU time when its worker waits for a core for this share of the time.
 pub const CPU_WAIT_PERCENT_MIN: u32 = 30;
 
-/// How long gathering outlasts its reasons, which it also eases. Each end may exhaust a CPU quota again, so ends must be rare.
+/// A publish that takes longer shows a stall, as when a CPU quota is used up. It is a bound of the histogram, which makes the test exact.
+pub const STALL_MIN: Duration = Duration::from_millis(10);
+
+/// The wait for a core that is enough in a tick with a stall, because the scheduler counts little of the stall as waiting.
+pub const STALL_CPU_WAIT_PERCENT_MIN: u32 = 15;
+
+/// How long gathering outlasts its reasons, which it also eases. If they return within this time of its end, it lasts twice as long as before.
 pub const GATHER_FOR: Duration = Duration::from_secs(1);
 
-/// Publishes for which a client stays patient after it last sent one without awaiting the one before. If it awaits them by now, each loses a period.
+/// The most that this doubling reaches. Each end may exhaust a CPU quota again, so ends must be rare.
+pub const GATHER_FOR_MAX: Duration = Duration::from_secs(32);
+
+/// The most publishes that a client may have to its credit. It earns one by sending while others are open, and spends one to stay patient when none are.
 pub const STREAMING_PUBLISHES: u8 = 8;
 
 /// A client that has not published for so long was not held up by its acknowledgements: gathering costs a tenth of its rate at most.

@@ -50,9 +50,11 @@ impl Patience {
         let before_ms = std::mem::replace(&mut self.published_ms, wrapping_ms(now));
         let has_paused = self.published_ms.wrapping_sub(before_ms) >= wrapping_ms(PUBLISHER_PAUSE_MIN);
         // The first publish after each gathered batch finds none open. Were it urgent, the node would gather only every other one.
+        // An overlap earns only one such wait, because a client that mostly awaits its acknowledgements loses a period by each.
         let overlaps = new < open;
         let is_streaming = overlaps || self.streams_for > 0;
-        self.streams_for = if overlaps { STREAMING_PUBLISHES } else { self.streams_for.saturating_sub(1) };
+        self.streams_for =
+            self.streams_for.saturating_add_signed(if overlaps { 1 } else { -1 }).min(STREAMING_PUBLISHES);
         let could_send_more = open < usize::from(self.open_max);
         self.open_max = self.open_max.max(u16::try_from(open).unwrap_or(u16::MAX));
         if has_paused || (is_streaming && could_send_more) { Haste::Patient } else { Haste::Urgent }
@@ -95,10 +97,12 @@ mod tests {
     }
 
     #[test]
-    fn streaming_publisher_stays_patient_for_a_few_publishes_that_find_none_open() {
-        let alone = (1..=u64::from(STREAMING_PUBLISHES)).map(|number| (2 + number, 1, 1, Patient));
-        let streamed: Vec<_> = [(1, 4, 4, Urgent), (2, 1, 2, Patient)].into_iter().chain(alone).collect();
-        check(&[&streamed[..], &[(20, 1, 1, Urgent), (21, 1, 2, Patient), (22, 1, 1, Patient)]].concat());
+    fn each_overlap_earns_patience_for_one_publish_that_finds_none_open() {
+        let most = usize::from(STREAMING_PUBLISHES);
+        for (overlaps, earned) in [(1, 1), (3, 3), (most + 5, most)] {
+            let (overlapping, alone) = (vec![(2, 1, 2, Patient); overlaps], vec![(3, 1, 1, Patient); earned]);
+            check(&[&[(1, 4, 4, Urgent)], &overlapping[..], &alone, &[(4, 1, 1, Urgent)]].concat());
+        }
         check(&[(1, 4, 4, Urgent), (2, 1, 2, Patient), (3, 4, 4, Urgent)]);
     }
 

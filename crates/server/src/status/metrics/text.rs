@@ -89,7 +89,8 @@ impl Histogram {
             below += self.buckets.get(place).map_or(0, |bucket| bucket.load(Ordering::Relaxed));
             below
         });
-        HistogramCounts { cumulative, count: self.count.load(Ordering::Relaxed).max(below) }
+        let count = self.count.load(Ordering::Relaxed).max(below);
+        HistogramCounts { cumulative, count, sum_us: self.sum_us.load(Ordering::Relaxed) }
     }
 }
 
@@ -100,6 +101,8 @@ pub struct HistogramCounts {
     cumulative: [u64; BUCKETS_US.len()],
     /// How many in all.
     count: u64,
+    /// Their sum.
+    sum_us: u64,
 }
 
 impl HistogramCounts {
@@ -111,6 +114,12 @@ impl HistogramCounts {
     /// How many durations were noted since `before`.
     pub fn count_since(&self, before: &HistogramCounts) -> u64 {
         self.count.saturating_sub(before.count)
+    }
+
+    /// The mean of what was noted since `before`. `None` when nothing was.
+    pub fn mean_since(&self, before: &HistogramCounts) -> Option<Duration> {
+        let sum_us = self.sum_us.saturating_sub(before.sum_us);
+        sum_us.checked_div(self.count_since(before)).map(Duration::from_micros)
     }
 
     /// A quantile of what was noted since `before`, in microseconds: linear within its bucket, and the highest bound for
@@ -186,12 +195,12 @@ impl Text {
         debug_assert_eq!(metric.kind, Kind::Histogram, "{}", metric.name);
         self.head(metric);
         let name = metric.name;
-        let HistogramCounts { cumulative, count } = histogram.counts();
+        let HistogramCounts { cumulative, count, sum_us } = histogram.counts();
         for (bound_us, below) in BUCKETS_US.iter().zip(cumulative) {
             let bound = Duration::from_micros(*bound_us).as_secs_f64();
             self.line(format_args!("{name}_bucket{{le=\"{bound}\"}} {below}"));
         }
-        let sum = Duration::from_micros(histogram.sum_us.load(Ordering::Relaxed)).as_secs_f64();
+        let sum = Duration::from_micros(sum_us).as_secs_f64();
         self.line(format_args!("{name}_bucket{{le=\"+Inf\"}} {count}"));
         self.line(format_args!("{name}_sum {sum}"));
         self.line(format_args!("{name}_count {count}"));
@@ -234,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn quantile_is_of_what_came_since() {
+    fn quantile_and_mean_are_of_what_came_since() {
         let histogram = Histogram::default();
         let none = histogram.counts();
         assert_eq!(none.quantile_us(&none, 500), None);
@@ -248,6 +257,8 @@ mod tests {
         assert_eq!(after.quantile_us(&before, 500), Some(2_000));
         assert_eq!(after.quantile_us(&before, 990), Some(10_000_000), "above all bounds");
         assert_eq!(after.quantile_us(&after, 500), None);
+        assert_eq!(after.mean_since(&before), Some(Duration::from_micros(24_751_500)));
+        assert_eq!(after.mean_since(&after), None);
     }
 
     #[test]
