@@ -2,7 +2,7 @@
 //!
 //! Owns: the guess at a publisher's window, which MQTT does not tell a broker. Does not: delay anything; see `worker::gathering`.
 //! Invariants: a publish that fills a window with durable publishes is urgent, unless it follows a pause.
-//! See: docs/decisions/0085-publishes-gather-when-cpu-time-is-short.md.
+//! See: docs/decisions/0085-publishes-gather-when-cpu-time-is-short.md, docs/decisions/0102-gathering-backs-off.md.
 
 use std::time::Duration;
 

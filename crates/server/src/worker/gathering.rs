@@ -1,7 +1,7 @@
 //! When the worker lets publishes gather in its inbox, so that they share their commits.
 //!
 //! Owns: whether that pays, and until when they wait. Does not: know which clients can wait; see `clients::patience`.
-//! Invariants: no wait exceeds `GATHER_PERIOD`, whatever the wall clock does. A node with CPU time to spare never gathers.
+//! Invariants: no wait exceeds `GATHER_PERIOD`, whatever the wall clock does. A node with CPU time to spare never begins to gather.
 //! See: docs/decisions/0085-publishes-gather-when-cpu-time-is-short.md, docs/decisions/0102-gathering-backs-off.md.
 
 use std::time::Duration;
