@@ -176,8 +176,8 @@ pub const REPORTED_LISTS_PER_WINDOW: usize = 128;
 /// Deliveries of this size have a send window of their own, so that telemetry does not wait behind firmware.
 pub const LARGE_DELIVERY_BYTES_MIN: usize = 16 * 1024;
 
-/// A message of this size is sent once for all its deliveries in a frame. A smaller one is cheaper to copy than to look up.
-pub const REPEATED_MESSAGE_BYTES_MIN: usize = 512;
+/// A delivery omits a message of this size if its frame or the receiver's log already has it. For smaller ones, looking it up saves no time.
+pub const OMITTED_MESSAGE_BYTES_MIN: usize = 512;
 
 /// Bytes of its session's messages that a connection may hold even if others have used up the node's share: telemetry and commands keep flowing.
 pub const CONNECTION_DELIVERY_BYTES_MIN: usize = 16 * 1024;

@@ -23,7 +23,7 @@ use crate::limits::{BOUND_FILTERS_MAX, COUNTERS_MAX, RETAINED_FILTERS_MAX, TIMES
 use crate::pending_retain::Lull;
 use crate::routing::Draw;
 use crate::site::Word;
-pub use deliveries::Repeat;
+pub use deliveries::{Omission, Source};
 pub use pulls::{PayloadPiece, Pull, Wanted};
 
 mod deliveries;
@@ -83,8 +83,8 @@ pub enum PeerMessage {
         incarnation: Incarnation,
         /// Connection, session, delivery.
         items: Vec<(ConnId, SessionId, SessionDelivery)>,
-        /// The items whose message is sent only once, in their order.
-        repeats: Vec<Repeat>,
+        /// The items whose message the frame omits, in their order. If it is in the log, the item lacks it, but is no PUBREL.
+        omissions: Vec<Omission>,
     },
     /// A gap was seen: send all that is in flight for the session from here on.
     Resync {
@@ -404,11 +404,11 @@ impl PeerMessage {
                 out.put_u64_le(expected.0);
                 out.put_u64_le(leader.map_or(0, |leader| leader.0));
             }
-            PeerMessage::Deliver { group, incarnation, items, repeats } => {
+            PeerMessage::Deliver { group, incarnation, items, omissions } => {
                 out.put_u8(5);
                 out.put_u32_le(group.0);
                 out.put_u64_le(incarnation.0);
-                deliveries::put(out, items, repeats);
+                deliveries::put(out, items, omissions);
             }
             PeerMessage::Resync { group, session, from } => {
                 out.put_u8(6);
@@ -634,8 +634,8 @@ impl PeerMessage {
             5 => {
                 let group = GroupId(reader.u32("group")?);
                 let incarnation = Incarnation(reader.u64("incarnation")?);
-                let (items, repeats) = deliveries::read(&mut reader)?;
-                PeerMessage::Deliver { group, incarnation, items, repeats }
+                let (items, omissions) = deliveries::read(&mut reader)?;
+                PeerMessage::Deliver { group, incarnation, items, omissions }
             }
             6 => PeerMessage::Resync {
                 group: GroupId(reader.u32("group")?),

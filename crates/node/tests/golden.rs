@@ -10,11 +10,12 @@ use bytes::{Bytes, BytesMut};
 use quorate_codec::{PacketId, QoS, ReasonCode, Text, TopicFilter, TopicName};
 use quorate_node::RequestNumber;
 use quorate_node::action::PeerAddress;
+use quorate_node::consensus::log::{Place, Position};
 use quorate_node::consensus::time::ToldTime;
 use quorate_node::edge::{DirectMessage, SessionDelivery};
 use quorate_node::peer::{
-    LargeRetained, PayloadPiece, PeerMessage, Pull, RetainedFound, RetainedMessage, RetainedRoom,
-    RetainedWish, Wanted,
+    LargeRetained, Omission, PayloadPiece, PeerMessage, Pull, RetainedFound, RetainedMessage, RetainedRoom,
+    RetainedWish, Source, Wanted,
 };
 use quorate_node::pending_retain::Lull;
 use quorate_node::routing::Draw;
@@ -134,7 +135,7 @@ fn frames() -> Vec<PeerMessage> {
             group,
             incarnation,
             items: vec![(conn, SessionId(9), delivery), (conn, SessionId(9), plain)],
-            repeats: Vec::new(),
+            omissions: Vec::new(),
         },
         PeerMessage::Resync { group, session: SessionId(9), from: DeliverySeq(8) },
         PeerMessage::CloseConn { incarnation, conn, reason: 0x8e },
@@ -345,8 +346,8 @@ fn repeated_message_is_written_once_and_must_name_an_earlier_delivery() {
     let repeating = |carrier| {
         let mut frame =
             frames().into_iter().find(|frame| matches!(frame, PeerMessage::Deliver { .. })).unwrap();
-        if let PeerMessage::Deliver { repeats, .. } = &mut frame {
-            repeats.push(quorate_node::peer::Repeat { item: 1, carrier });
+        if let PeerMessage::Deliver { omissions, .. } = &mut frame {
+            omissions.push(Omission { item: 1, source: Source::Item(carrier) });
         }
         frame
     };
@@ -354,4 +355,16 @@ fn repeated_message_is_written_once_and_must_name_an_earlier_delivery() {
     for carrier in [1, 2] {
         assert!(PeerMessage::decode(unhex(&encoded(&repeating(carrier)))).is_err(), "{carrier}");
     }
+}
+
+#[test]
+fn place_in_the_log_is_written_instead_of_the_message() {
+    let mut frames = frames();
+    frames.retain(|frame| matches!(frame, PeerMessage::Deliver { .. }));
+    if let [PeerMessage::Deliver { items, omissions, .. }] = &mut frames[..] {
+        let place = Place { entry: Position { term: 3, index: 9 }, offset: 256, bytes: 4096 };
+        items[0].2.message = None;
+        omissions.push(Omission { item: 0, source: Source::Log(place) });
+    }
+    check_golden("peer-frames-places.hex", include_str!("golden/peer-frames-places.hex"), &frames);
 }

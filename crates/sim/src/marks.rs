@@ -55,6 +55,7 @@ marks! {
     PulledInPieces, "pulled-in-pieces", "a leader sent a later piece of a payload";
     LinkAwaited, "link-awaited", "a node had used half of a send window, and waited for its link to drain";
     MessageRepeated, "message-repeated", "a frame carried one message for several deliveries";
+    MessageReferred, "message-referred", "a delivery named its message by a place in the log";
     BarrierWaited, "barrier-waited", "SUBACK waited for a node that did not answer";
     Revoked, "revoked", "the ban of a client was answered";
     Takeover, "takeover", "a connection ended because its session had another";

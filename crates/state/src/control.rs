@@ -135,8 +135,8 @@ pub const RETAINED_FLUSH_LEVEL: u32 = 3;
 /// From this level on, a node may announce a partition's route while the partition still commits the subscription.
 pub const EARLY_ROUTES_LEVEL: u32 = 3;
 
-/// From this level on, a delivery may refer to the message of an earlier one in its frame.
-pub const REPEATED_MESSAGES_LEVEL: u32 = 3;
+/// From this level on, a delivery may omit a message that is earlier in its frame, or in the receiver's log.
+pub const OMITTED_MESSAGES_LEVEL: u32 = 3;
 
 /// From this level on, a node can ask for some of a session's deliveries again.
 pub const PULLED_DELIVERIES_LEVEL: u32 = 3;

@@ -5,6 +5,7 @@
 
 mod checkpoint;
 mod election;
+mod places;
 mod propose;
 mod ready;
 mod replicate;

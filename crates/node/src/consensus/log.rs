@@ -51,6 +51,17 @@ pub struct Position {
     pub index: u64,
 }
 
+/// A part of an entry's data.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Place {
+    /// The entry.
+    pub entry: Position,
+    /// Where the part begins.
+    pub offset: u32,
+    /// Its length.
+    pub bytes: u32,
+}
+
 /// Raft's view of the log of one group.
 pub struct GroupLog {
     group: GroupId,
@@ -233,7 +244,8 @@ impl GroupLog {
         Error::Store(if is_checkpointed { StorageError::Compacted } else { StorageError::Unavailable })
     }
 
-    fn in_window(&self, index: u64) -> Option<&Entry> {
+    /// An entry, if it is in memory.
+    pub fn in_window(&self, index: u64) -> Option<&Entry> {
         let first = self.window.front()?.index;
         let offset = usize::try_from(index.checked_sub(first)?).ok()?;
         self.window.get(offset)

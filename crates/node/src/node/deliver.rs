@@ -1,6 +1,6 @@
 //! Messages of durable sessions on their way from the partition's leader to the connection that holds the session.
 //!
-//! Owns: whether a delivery leaves or waits.
+//! Owns: whether a delivery leaves or waits, and whether it carries its message.
 //! Does not: assign packet identifiers; the partition did. For the other end, see `receive`.
 //! Invariants: a connection sees its deliveries, and no one else's, without gap and each once, whatever leaders and
 //! links do; one that has lost its session hears of it, however long its node was cut off.
@@ -14,7 +14,7 @@ mod pulls;
 mod receive;
 
 use quorate_codec::ReasonCode;
-use quorate_state::control::REPEATED_MESSAGES_LEVEL;
+use quorate_state::control::OMITTED_MESSAGES_LEVEL;
 use quorate_state::effect::Deliver;
 use quorate_state::partition::Partition;
 use quorate_state::site::Origin;
@@ -22,8 +22,9 @@ use quorate_state::{DeliverySeq, GroupId, Incarnation, Message, NodeId, Owner, S
 
 use super::Node;
 use crate::action::{Action, Note};
+use crate::consensus::log::Place;
 use crate::edge::SessionDelivery;
-use crate::limits::{LARGE_DELIVERY_BYTES_MIN, REPEATED_MESSAGE_BYTES_MIN};
+use crate::limits::{LARGE_DELIVERY_BYTES_MIN, OMITTED_MESSAGE_BYTES_MIN};
 use crate::peer::PeerMessage;
 use crate::send_windows::{Channel, Traffic};
 pub(super) use allowance::Allowance;
@@ -36,25 +37,59 @@ pub(super) use pulls::WaitingPulls;
 const RESUMED_AT_ONCE: usize = 64;
 
 impl Node {
-    /// As leader: a message is in flight to the owner of its session. It does not overtake sessions that wait for the same window.
+    /// As leader: a message is in flight to the owner of its session. Only this first attempt may refer to the receiver's log, so
+    /// a receiver that asks again gets the message itself.
     pub(super) fn deliver(&mut self, group: GroupId, deliver: Deliver) {
-        let channel = self.channel_of(group, &deliver);
-        let has_room = self.windows.is_open(channel) && !self.pace.is_awaited(channel);
-        self.send_or_postpone(group, deliver, channel, has_room);
+        let channel = (deliver.owner.node, Traffic::SmallDeliveries);
+        let Some(place) = self.place_at_receiver(group, &deliver).filter(|_| self.has_room(channel)) else {
+            return self.deliver_in_full(group, deliver);
+        };
+        if !self.hold_back(group, &deliver) {
+            self.add_reference(group, deliver, channel, place);
+        }
     }
 
-    fn send_or_postpone(&mut self, group: GroupId, deliver: Deliver, channel: Channel, has_room: bool) {
+    fn deliver_in_full(&mut self, group: GroupId, deliver: Deliver) {
+        let channel = self.channel_of(group, &deliver);
+        self.send_or_postpone(group, deliver, channel, self.has_room(channel));
+    }
+
+    /// A delivery does not overtake sessions that wait for the same window.
+    fn has_room(&self, channel: Channel) -> bool {
+        self.windows.is_open(channel) && !self.pace.is_awaited(channel)
+    }
+
+    fn place_at_receiver(&self, group: GroupId, deliver: &Deliver) -> Option<Place> {
+        let node = deliver.owner.node;
+        if node == self.id || !is_worth_omitting(deliver) || !self.may_omit_messages() {
+            return None;
+        }
+        self.groups.get(&group)?.place_for(node, deliver.message)
+    }
+
+    fn may_omit_messages(&self) -> bool {
+        self.control().is_some_and(|control| control.level() >= OMITTED_MESSAGES_LEVEL)
+    }
+
+    /// Leaves a delivery for later if its session cannot send now, and returns whether it did.
+    fn hold_back(&mut self, group: GroupId, deliver: &Deliver) -> bool {
         let key = (group, deliver.session);
         if self.is_pausing() {
-            return;
+            return true;
         }
         if self.pace.is_postponed(key) {
             self.pace.redirect(key, deliver.owner.node);
-            return self.pace.postpone(key, deliver.seq);
+            self.pace.postpone(key, deliver.seq);
+            return true;
         }
-        if self.hold_for_standby(group, &deliver) {
+        self.hold_for_standby(group, deliver)
+    }
+
+    fn send_or_postpone(&mut self, group: GroupId, deliver: Deliver, channel: Channel, has_room: bool) {
+        if self.hold_back(group, &deliver) {
             return;
         }
+        let key = (group, deliver.session);
         if !has_room {
             self.pace.join(Line::Window(channel), key, deliver.seq);
         } else if self.may_read(group, &deliver) {
@@ -73,28 +108,41 @@ impl Node {
 
     /// The message, if the batch for this delivery has it already.
     fn batched(&self, group: GroupId, deliver: &Deliver) -> Option<&Message> {
-        let Owner { node, incarnation, .. } = Some(deliver.owner).filter(|_| is_worth_repeating(deliver))?;
+        let Owner { node, incarnation, .. } = Some(deliver.owner).filter(|_| is_worth_omitting(deliver))?;
         self.deliveries.get(&(node, incarnation, group))?.message(deliver.message)
     }
 
     /// The delivery with its message, unless that cannot be read.
     fn read_delivery(&mut self, group: GroupId, deliver: &Deliver) -> Option<SessionDelivery> {
+        let mut delivery = self.delivery_without_message(group, deliver)?;
+        if !deliver.received {
+            let read = || Message::decode(&self.body(group, deliver.message)?).ok();
+            delivery.message = self.batched(group, deliver).cloned().or_else(read);
+            if delivery.message.is_none() {
+                self.note_unreadable(group, deliver);
+                return None;
+            }
+        }
+        Some(delivery)
+    }
+
+    /// The message stays in flight: the next resync of its session tries again.
+    fn note_unreadable(&mut self, group: GroupId, deliver: &Deliver) {
+        self.actions.push_back(Action::Note(Note::BodyUnreadable(group, deliver.message.index)));
+    }
+
+    fn delivery_without_message(&mut self, group: GroupId, deliver: &Deliver) -> Option<SessionDelivery> {
         let identifiers = self
             .groups
             .get(&group)
             .and_then(|group| group.machine().partition())
             .map(|partition| partition.identifiers(deliver.session, deliver.identifiers).to_vec())
             .unwrap_or_default();
-        let (mut message, mut origin) = (None, None);
-        if !deliver.received {
-            let read = || Message::decode(&self.body(group, deliver.message)?).ok();
-            message = self.batched(group, deliver).cloned().or_else(read);
-            if deliver.tells_origin {
-                origin = self.body(group, Origin::before(deliver.message)).as_ref().and_then(Origin::decode);
-            }
-            if message.is_none() || origin.is_some() != deliver.tells_origin {
-                // The message stays in flight: the next resync of this session tries again.
-                self.actions.push_back(Action::Note(Note::BodyUnreadable(group, deliver.message.index)));
+        let mut origin = None;
+        if deliver.tells_origin && !deliver.received {
+            origin = self.body(group, Origin::before(deliver.message)).as_ref().and_then(Origin::decode);
+            if origin.is_none() {
+                self.note_unreadable(group, deliver);
                 return None;
             }
         }
@@ -108,7 +156,7 @@ impl Node {
             expiry_s: deliver.expiry_s,
             position: (deliver.tells_position && !deliver.received).then(|| deliver.message.position()),
             origin,
-            message,
+            message: None,
             leaves_room: false,
             missing_bytes: 0,
         })
@@ -116,11 +164,21 @@ impl Node {
 
     fn add_to_batch(&mut self, group: GroupId, deliver: Deliver, channel: Channel) {
         let Some(delivery) = self.read_delivery(group, &deliver) else { return };
-        let may_repeat = is_worth_repeating(&deliver)
-            && self.control().is_some_and(|control| control.level() >= REPEATED_MESSAGES_LEVEL);
+        let may_repeat = is_worth_omitting(&deliver) && self.may_omit_messages();
         let Owner { node, incarnation, conn } = deliver.owner;
         let batch = self.deliveries.entry((node, incarnation, group)).or_default();
         let bytes = batch.push((conn, deliver.session, delivery), may_repeat.then_some(deliver.message));
+        self.windows.charge(channel, group.0, bytes);
+        if batch.is_full() {
+            self.flush_deliveries();
+        }
+    }
+
+    fn add_reference(&mut self, group: GroupId, deliver: Deliver, channel: Channel, place: Place) {
+        let Some(delivery) = self.delivery_without_message(group, &deliver) else { return };
+        let Owner { node, incarnation, conn } = deliver.owner;
+        let batch = self.deliveries.entry((node, incarnation, group)).or_default();
+        let bytes = batch.push_reference((conn, deliver.session, delivery), place);
         self.windows.charge(channel, group.0, bytes);
         if batch.is_full() {
             self.flush_deliveries();
@@ -179,13 +237,11 @@ impl Node {
             return;
         }
         for ((node, incarnation, group), batch) in std::mem::take(&mut self.deliveries) {
+            let (items, omissions) = (batch.items, batch.omissions);
             if node == self.id {
-                self.deliver_here(self.id, group, incarnation, batch.items);
+                self.deliver_here(self.id, group, incarnation, items, &omissions);
             } else {
-                self.send(
-                    node,
-                    PeerMessage::Deliver { group, incarnation, items: batch.items, repeats: batch.repeats },
-                );
+                self.send(node, PeerMessage::Deliver { group, incarnation, items, omissions });
             }
         }
     }
@@ -202,7 +258,7 @@ impl Node {
             self.read_led(group, |partition| partition.inflight_of_session(session, seq).collect::<Vec<_>>());
         for deliver in again {
             if deliver.owner.node == from {
-                self.deliver(group, deliver);
+                self.deliver_in_full(group, deliver);
             }
         }
         self.flush_deliveries();
@@ -252,6 +308,6 @@ impl Node {
     }
 }
 
-fn is_worth_repeating(deliver: &Deliver) -> bool {
-    !deliver.received && deliver.message.bytes as usize >= REPEATED_MESSAGE_BYTES_MIN
+fn is_worth_omitting(deliver: &Deliver) -> bool {
+    !deliver.received && deliver.message.bytes as usize >= OMITTED_MESSAGE_BYTES_MIN
 }

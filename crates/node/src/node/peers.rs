@@ -30,8 +30,8 @@ impl Node {
             PeerMessage::StreamReject { group, stream, expected, leader } => {
                 self.stream_rejected(from, group, stream, expected, leader, now);
             }
-            PeerMessage::Deliver { group, incarnation, items, .. } => {
-                self.deliver_here(from, group, incarnation, items)
+            PeerMessage::Deliver { group, incarnation, items, omissions } => {
+                self.deliver_here(from, group, incarnation, items, &omissions)
             }
             PeerMessage::Resync { group, session, from: seq } => {
                 self.resync_session(from, group, session, seq)

@@ -32,6 +32,7 @@ mod election;
 mod fresh_lease;
 mod listing;
 mod membership;
+mod omissions;
 mod once;
 mod overwrite;
 mod pace;
@@ -777,7 +778,7 @@ fn deliveries_for_a_connection_of_an_earlier_incarnation_reach_nobody() {
         missing_bytes: 0,
     };
     let items = vec![(ConnId(7), quorate_state::SessionId(1), delivery)];
-    let deliver = PeerMessage::Deliver { group, incarnation: Incarnation(0), items, repeats: Vec::new() };
+    let deliver = PeerMessage::Deliver { group, incarnation: Incarnation(0), items, omissions: Vec::new() };
     world.event(NodeId(1), Event::Peer(NodeId(2), deliver));
     world.drain();
     assert_eq!(world.delivered(1, 7), Vec::<String>::new());

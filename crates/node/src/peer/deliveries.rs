@@ -1,6 +1,6 @@
 //! The list of deliveries in a `Deliver` frame.
 //!
-//! Invariants: a decoded delivery has its message, also if the frame only repeats it. See: docs/formats/peer-frame.md.
+//! Invariants: a decoded delivery has its message, unless that is to be read from the log. See: docs/formats/peer-frame.md.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_codec::{PacketId, QoS};
@@ -12,53 +12,65 @@ use quorate_state::{
 
 use super::{put_expiry, read_expiry};
 use crate::bytes_io::{Malformed, Reader, put_count, reserve};
+use crate::consensus::log::{Place, Position};
 use crate::edge::SessionDelivery;
 use crate::limits::PINNED_FRAME_RATIO_MAX;
 
 type Item = (ConnId, SessionId, SessionDelivery);
 
-/// A delivery with the same message as an earlier one in its frame. Both are counted from 0.
+/// In place of the number of an earlier delivery: a place in the log follows.
+const IN_LOG: u32 = u32::MAX;
+
+/// A delivery whose message is not written with it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Repeat {
-    /// The delivery.
+pub struct Omission {
+    /// The delivery, counted from 0.
     pub item: usize,
-    /// The earlier one.
-    pub carrier: usize,
+    /// Where the receiver finds the message.
+    pub source: Source,
 }
 
-pub(super) fn put(out: &mut BytesMut, items: &[Item], repeats: &[Repeat]) {
-    let mut repeats = repeats.iter().peekable();
-    let carriers = (0..).map(move |item| Some(repeats.next_if(|repeat| repeat.item == item)?.carrier));
-    let all = items.iter().zip(carriers);
-    let carried = all
-        .clone()
-        .map(|((_, _, delivery), carrier)| delivery.message.as_ref().filter(|_| carrier.is_none()));
+/// Where an omitted message is.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Source {
+    /// With this earlier delivery of the frame.
+    Item(usize),
+    /// In the receiver's replica of the partition.
+    Log(Place),
+}
+
+pub(super) fn put(out: &mut BytesMut, items: &[Item], omissions: &[Omission]) {
+    let mut omissions = omissions.iter().peekable();
+    let sources = (0..).map(move |item| Some(omissions.next_if(|omission| omission.item == item)?.source));
+    let all = items.iter().zip(sources);
+    let carried =
+        all.clone().map(|((_, _, delivery), source)| delivery.message.as_ref().filter(|_| source.is_none()));
     reserve(out, carried.map(|message| message.map_or(0, Message::encoded_len)));
     put_count(out, items.len());
-    for ((conn, session, delivery), carrier) in all {
+    for ((conn, session, delivery), source) in all {
         out.put_u64_le(conn.0);
         out.put_u64_le(session.0);
-        put_delivery(out, delivery, carrier);
+        put_delivery(out, delivery, source);
     }
 }
 
-pub(super) fn read(reader: &mut Reader) -> Result<(Vec<Item>, Vec<Repeat>), Malformed> {
-    let (frame_bytes, mut items, mut repeats) = (reader.0.len(), Vec::new(), Vec::new());
+pub(super) fn read(reader: &mut Reader) -> Result<(Vec<Item>, Vec<Omission>), Malformed> {
+    let (frame_bytes, mut items, mut omissions) = (reader.0.len(), Vec::new(), Vec::new());
     for _ in 0..reader.count(32, "delivery count")? {
         let conn = ConnId(reader.u64("connection")?);
         let session = SessionId(reader.u64("session")?);
-        items.push((conn, session, read_delivery(reader, frame_bytes, &items, &mut repeats)?));
+        items.push((conn, session, read_delivery(reader, frame_bytes, &items, &mut omissions)?));
     }
-    Ok((items, repeats))
+    Ok((items, omissions))
 }
 
-pub(super) fn put_delivery(out: &mut BytesMut, delivery: &SessionDelivery, carrier: Option<usize>) {
+pub(super) fn put_delivery(out: &mut BytesMut, delivery: &SessionDelivery, source: Option<Source>) {
     out.put_u64_le(delivery.seq.0);
     out.put_u16_le(delivery.packet_id.get());
-    let received = u8::from(delivery.message.is_none());
+    let received = u8::from(delivery.message.is_none() && source.is_none());
     let flags = u8::from(delivery.retain) << 2 | u8::from(delivery.dup) << 3 | received << 4;
     let present = u8::from(delivery.position.is_some()) << 5 | u8::from(delivery.origin.is_some()) << 6;
-    out.put_u8(delivery.qos as u8 | flags | present | u8::from(carrier.is_some()) << 7);
+    out.put_u8(delivery.qos as u8 | flags | present | u8::from(source.is_some()) << 7);
     if let Some(position) = delivery.position {
         out.put_u64_le(position.index.0);
         out.put_u32_le(position.offset);
@@ -71,19 +83,49 @@ pub(super) fn put_delivery(out: &mut BytesMut, delivery: &SessionDelivery, carri
     for identifier in &delivery.identifiers {
         out.put_u32_le(*identifier);
     }
-    if let Some(carrier) = carrier {
-        put_count(out, carrier);
+    if let Some(source) = source {
+        put_source(out, source);
     } else if let Some(message) = &delivery.message {
         put_count(out, message.encoded_len());
         message.encode(out);
     }
 }
 
-pub(super) fn read_delivery(
+fn put_source(out: &mut BytesMut, source: Source) {
+    match source {
+        Source::Item(item) => put_count(out, item),
+        Source::Log(Place { entry, offset, bytes }) => {
+            out.put_u32_le(IN_LOG);
+            out.put_u64_le(entry.term);
+            out.put_u64_le(entry.index);
+            out.put_u32_le(offset);
+            out.put_u32_le(bytes);
+        }
+    }
+}
+
+fn read_source(reader: &mut Reader) -> Result<Source, Malformed> {
+    match reader.u32("omitted message")? {
+        IN_LOG => {
+            let entry = Position { term: reader.u64("place")?, index: reader.u64("place")? };
+            Ok(Source::Log(Place { entry, offset: reader.u32("place")?, bytes: reader.u32("place")? }))
+        }
+        item => Ok(Source::Item(item as usize)),
+    }
+}
+
+/// A delivery outside a list, which cannot omit its message.
+pub(super) fn read_whole_delivery(reader: &mut Reader) -> Result<SessionDelivery, Malformed> {
+    let mut omissions = Vec::new();
+    let delivery = read_delivery(reader, reader.0.len(), &[], &mut omissions)?;
+    omissions.is_empty().then_some(delivery).ok_or(Malformed("omitted message"))
+}
+
+fn read_delivery(
     reader: &mut Reader,
     frame_bytes: usize,
     earlier: &[Item],
-    repeats: &mut Vec<Repeat>,
+    omissions: &mut Vec<Omission>,
 ) -> Result<SessionDelivery, Malformed> {
     let seq = DeliverySeq(reader.u64("delivery")?);
     let low = reader.u8("packet identifier")?;
@@ -118,10 +160,15 @@ pub(super) fn read_delivery(
                 .map_err(|_| Malformed("message"))?,
         ),
         (false, true) => {
-            let carrier = reader.u32("repeated message")? as usize;
-            repeats.push(Repeat { item: earlier.len(), carrier });
-            let message = earlier.get(carrier).and_then(|(_, _, delivery)| delivery.message.clone());
-            Some(message.ok_or(Malformed("repeated message"))?)
+            let source = read_source(reader)?;
+            omissions.push(Omission { item: earlier.len(), source });
+            match source {
+                Source::Item(item) => {
+                    let message = earlier.get(item).and_then(|(_, _, delivery)| delivery.message.clone());
+                    Some(message.ok_or(Malformed("omitted message"))?)
+                }
+                Source::Log(_) => None,
+            }
         }
         (true, false) => None,
         (true, true) => return Err(Malformed("delivery flags")),

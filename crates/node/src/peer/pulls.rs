@@ -6,7 +6,7 @@ use bytes::{BufMut, BytesMut};
 use quorate_state::{ConnId, DeliverySeq, GroupId, Incarnation, Message, SessionId};
 
 use super::PeerMessage;
-use super::deliveries::{put_delivery, read_delivery};
+use super::deliveries::{put_delivery, read_whole_delivery};
 use crate::bytes_io::{Malformed, Reader, reserve};
 use crate::edge::SessionDelivery;
 
@@ -98,6 +98,6 @@ pub(super) fn read_piece(reader: &mut Reader) -> Result<PeerMessage, Malformed> 
         incarnation: Incarnation(reader.u64("incarnation")?),
         conn: ConnId(reader.u64("connection")?),
         offset: reader.u32("offset")?,
-        delivery: read_delivery(reader, reader.0.len(), &[], &mut Vec::new())?,
+        delivery: read_whole_delivery(reader)?,
     })))
 }

@@ -13,7 +13,7 @@ use quorate_codec::ReasonCode;
 use quorate_node::action::{LogRecord, Note, PeerAddress};
 use quorate_node::consensus::wire;
 use quorate_node::edge::{ClientEvent, ClientRequest};
-use quorate_node::peer::PeerMessage;
+use quorate_node::peer::{PeerMessage, Source};
 use quorate_node::routing::HAND_OVERS;
 use quorate_node::{Action, Event as NodeEvent};
 use quorate_state::{BackupId, Changes, Command, ConnId, GroupId, Incarnation, LogIndex, NodeId};
@@ -400,8 +400,13 @@ impl World {
             PeerMessage::Raft(_, message) if message.get_msg_type() as i32 == RAFT_TIMEOUT_NOW => {
                 self.history.marks.hit(Mark::LeaderTransfer);
             }
-            PeerMessage::Deliver { repeats, .. } if !repeats.is_empty() => {
-                self.history.marks.hit(Mark::MessageRepeated)
+            PeerMessage::Deliver { omissions, .. } => {
+                for omission in omissions {
+                    self.history.marks.hit(match omission.source {
+                        Source::Item(_) => Mark::MessageRepeated,
+                        Source::Log(_) => Mark::MessageReferred,
+                    });
+                }
             }
             PeerMessage::Pull(..) => self.history.marks.hit(Mark::Pulled),
             PeerMessage::PayloadPiece(piece) if piece.offset > 0 => {

@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 
 use quorate_state::{ConnId, Message, MessageRef, SessionId};
 
+use crate::consensus::log::Place;
 use crate::edge::SessionDelivery;
-use crate::peer::Repeat;
+use crate::peer::{Omission, Source};
 
 /// Bytes that fill a frame. Messages that may be repeated do not count, or a large one would end its frame before any repeat.
 const DELIVER_BYTES_MAX: usize = 256 * 1024;
@@ -18,7 +19,7 @@ const DELIVERY_OVERHEAD_BYTES: usize = 48;
 #[derive(Debug, Default)]
 pub(in crate::node) struct DeliveryBatch {
     pub(super) items: Vec<(ConnId, SessionId, SessionDelivery)>,
-    pub(super) repeats: Vec<Repeat>,
+    pub(super) omissions: Vec<Omission>,
     /// The first item with each message that may be repeated.
     carriers: BTreeMap<MessageRef, usize>,
     bytes: usize,
@@ -42,13 +43,25 @@ impl DeliveryBatch {
             None => self.bytes += bytes,
             Some(carrier) if carrier == item => {}
             Some(carrier) => {
-                self.repeats.push(Repeat { item, carrier });
+                self.omissions.push(Omission { item, source: Source::Item(carrier) });
                 bytes = 0;
             }
         }
         self.items.push(delivery);
         self.bytes += DELIVERY_OVERHEAD_BYTES;
         bytes + DELIVERY_OVERHEAD_BYTES
+    }
+
+    /// Adds a delivery whose message the receiver has in its log. Returns the bytes that this adds to the frame.
+    pub(super) fn push_reference(
+        &mut self,
+        delivery: (ConnId, SessionId, SessionDelivery),
+        place: Place,
+    ) -> usize {
+        self.omissions.push(Omission { item: self.items.len(), source: Source::Log(place) });
+        self.items.push(delivery);
+        self.bytes += DELIVERY_OVERHEAD_BYTES + size_of::<Place>();
+        DELIVERY_OVERHEAD_BYTES + size_of::<Place>()
     }
 
     pub(super) fn is_full(&self) -> bool {

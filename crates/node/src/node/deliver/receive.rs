@@ -1,6 +1,7 @@
 //! Deliveries that arrive for the connections of this node.
 //!
-//! Owns: the check that nothing is missing and nothing comes twice. Does not: decide what has room; see `allowance`.
+//! Owns: the check that nothing is missing and nothing comes twice, and reading omitted messages.
+//! Does not: decide what has room; see `allowance`.
 //! Spec: contract D5, D15.
 
 use core::time::Duration;
@@ -16,7 +17,7 @@ use super::owed::Size;
 use crate::edge::{ClientEvent, SessionDelivery};
 use crate::limits::PAYLOAD_SHARERS_MIN;
 use crate::node::Node;
-use crate::peer::{PayloadPiece, PeerMessage};
+use crate::peer::{Omission, PayloadPiece, PeerMessage, Source};
 
 /// How often a connection reports a gap.
 const RESYNC_EVERY: Duration = Duration::from_millis(100);
@@ -27,26 +28,62 @@ impl Node {
         from: NodeId,
         group: GroupId,
         incarnation: Incarnation,
-        items: Vec<(ConnId, SessionId, SessionDelivery)>,
+        mut items: Vec<(ConnId, SessionId, SessionDelivery)>,
+        omissions: &[Omission],
     ) {
         // A leader may not have heard yet that this node has started anew: its connection 5 is not the present one.
         if incarnation != self.incarnation {
             return;
         }
+        let unread = self.read_omitted(group, &mut items, omissions);
         let can_pull = self.control().is_some_and(|control| control.level() >= PULLED_DELIVERIES_LEVEL);
         let mut sharers: BTreeMap<*const u8, usize> = BTreeMap::new();
         for payload in items.iter().filter_map(|(.., delivery)| shared_payload(delivery)) {
             *sharers.entry(payload).or_default() += 1;
         }
-        for (conn, session, delivery) in items {
+        for (item, (conn, session, delivery)) in items.into_iter().enumerate() {
+            let receiver = Receiver { group, session, conn };
+            if unread.binary_search(&item).is_ok() {
+                self.miss_delivery(from, receiver, delivery.seq);
+                continue;
+            }
             let is_widely_shared = shared_payload(&delivery)
                 .is_some_and(|payload| sharers.get(&payload) >= Some(&PAYLOAD_SHARERS_MIN));
-            self.receive_delivery(
-                from,
-                Receiver { group, session, conn },
-                delivery,
-                can_pull && !is_widely_shared,
-            );
+            self.receive_delivery(from, receiver, delivery, can_pull && !is_widely_shared);
+        }
+    }
+
+    /// Fills in the messages that the leader has left to this node's replica. Returns the items that still lack theirs, in order.
+    fn read_omitted(
+        &self,
+        group: GroupId,
+        items: &mut [(ConnId, SessionId, SessionDelivery)],
+        omissions: &[Omission],
+    ) -> Vec<usize> {
+        let mut unread = Vec::new();
+        for &Omission { item, source } in omissions {
+            let (Source::Log(place), Some((.., delivery))) = (source, items.get_mut(item)) else { continue };
+            let body = self.groups.get(&group).and_then(|replica| replica.read_place(place));
+            delivery.message = body.and_then(|body| Message::decode(&body).ok());
+            if delivery.message.is_none() {
+                unread.push(item);
+            }
+        }
+        unread
+    }
+
+    /// A delivery cannot be given to its connection: an earlier one has not come, or its own message is missing.
+    fn miss_delivery(&mut self, from: NodeId, receiver: Receiver, seq: DeliverySeq) {
+        let (Receiver { group, session, conn }, now) = (receiver, self.now);
+        let Some(connection) = self.connections.all.get_mut(&conn).filter(|connection| !connection.closing)
+        else {
+            return;
+        };
+        // All deliveries behind a gap show it again. The one that opens it may be the last, so it must always ask.
+        let next = connection.next_delivery;
+        if seq == next || (seq > next && connection.resync_again_at.has_come(now)) {
+            connection.resync_again_at = Deadline::at(now + RESYNC_EVERY);
+            self.send(from, PeerMessage::Resync { group, session, from: next });
         }
     }
 
@@ -57,7 +94,7 @@ impl Node {
         mut delivery: SessionDelivery,
         is_counted: bool,
     ) {
-        let (Receiver { group, session, conn }, now) = (receiver, self.now);
+        let conn = receiver.conn;
         let Some(connection) = self.connections.all.get_mut(&conn).filter(|connection| !connection.closing)
         else {
             return;
@@ -66,12 +103,7 @@ impl Node {
             return self.receive_again(conn, delivery);
         }
         if delivery.seq > connection.next_delivery {
-            if connection.resync_again_at.has_come(now) {
-                connection.resync_again_at = Deadline::at(now + RESYNC_EVERY);
-                let resync = PeerMessage::Resync { group, session, from: connection.next_delivery };
-                self.send(from, resync);
-            }
-            return;
+            return self.miss_delivery(from, receiver, delivery.seq);
         }
         connection.next_delivery = DeliverySeq(delivery.seq.0 + 1);
         connection.note_delivery(delivery.message.as_ref().map_or(0, Message::encoded_len));

@@ -5,24 +5,24 @@ use quorate_state::hash::partition_of_share;
 use super::*;
 
 const WINDOW_BYTES: usize = 64 * 1024;
-const MESSAGE_BYTES: usize = 40 * 1024;
+pub(super) const MESSAGE_BYTES: usize = 40 * 1024;
 
 /// What two kinds of traffic may queue, each with the message that overdraws its window.
 const ROUND_BYTES_MAX: usize = 2 * (WINDOW_BYTES + MESSAGE_BYTES);
 
-const GROUP: GroupId = GroupId(1);
-const PUBLISHER: u64 = 1000;
+pub(super) const GROUP: GroupId = GroupId(1);
+pub(super) const PUBLISHER: u64 = 1000;
 
 /// Three nodes, named by their part in `GROUP`.
-struct Trio {
-    world: World,
-    leader: u64,
-    follower: u64,
+pub(super) struct Trio {
+    pub(super) world: World,
+    pub(super) leader: u64,
+    pub(super) follower: u64,
     third: u64,
 }
 
 impl Trio {
-    fn new(level: u32) -> Trio {
+    pub(super) fn new(level: u32) -> Trio {
         let memory = MemoryShares { send_window_bytes: WINDOW_BYTES, ..MemoryShares::default() };
         let mut world =
             World::with_memory((1..=3).map(|id| NodeRecord { level, ..record(id) }).collect(), 42, memory);
@@ -37,14 +37,14 @@ impl Trio {
     }
 
     /// Gives the follower durable subscribers, as connections from 1 on.
-    fn subscribe(&mut self, count: u64, filter: impl Fn(u64) -> String) {
+    pub(super) fn subscribe(&mut self, count: u64, filter: impl Fn(u64) -> String) {
         for conn in 1..=count {
             self.world.connect(self.follower, conn, &client_in_group(conn), DURABLE);
             self.world.subscribe(self.follower, conn, &filter(conn));
         }
     }
 
-    fn publish_large(&mut self, node: u64, number: u64, topic: &str, retain: bool) {
+    pub(super) fn publish_large(&mut self, node: u64, number: u64, topic: &str, retain: bool) {
         let targets = vec![(GROUP, publish_command_with(large(number), topic, retain))];
         self.world.request(node, PUBLISHER, ClientRequest::Publish { number, targets, retain: None });
         self.world.drain();
@@ -52,6 +52,13 @@ impl Trio {
 
     fn slow_down(&mut self, from: u64, to: u64) {
         self.world.slow.insert((NodeId(from), NodeId(to)), false);
+        self.world.sent_bytes.clear();
+    }
+
+    /// Closes the follower's window for entries, so that deliveries cannot refer to its log.
+    pub(super) fn leave_follower_behind(&mut self) {
+        self.slow_down(self.leader, self.follower);
+        (101..=102).for_each(|number| self.publish_large(self.leader, number, "nobody", false));
         self.world.sent_bytes.clear();
     }
 
@@ -68,7 +75,7 @@ impl Trio {
         }
     }
 
-    fn assert_delivered(&self, node: u64, conn: u64, numbers: impl IntoIterator<Item = u64>) {
+    pub(super) fn assert_delivered(&self, node: u64, conn: u64, numbers: impl IntoIterator<Item = u64>) {
         let delivered = self.world.delivered(node, conn);
         assert!(
             delivered.iter().cloned().eq(numbers.into_iter().map(large)),
@@ -78,7 +85,7 @@ impl Trio {
     }
 }
 
-fn large(number: u64) -> String {
+pub(super) fn large(number: u64) -> String {
     format!("{number:<MESSAGE_BYTES$}")
 }
 
@@ -134,7 +141,7 @@ fn broadcast_crosses_a_link_once_for_all_subscribers_from_level_3_on() {
     for (level, copies) in [(2, 30), (3, 1)] {
         let mut trio = Trio::new(level);
         trio.subscribe(30, |_| "firmware".to_owned());
-        trio.slow_down(trio.leader, trio.follower);
+        trio.leave_follower_behind();
         (1..=5).for_each(|number| trio.publish_large(trio.leader, number, "firmware", false));
         let rounds = trio.rounds();
         assert!(rounds.iter().all(|bytes| *bytes <= ROUND_BYTES_MAX), "{rounds:?}");
@@ -147,7 +154,7 @@ fn broadcast_crosses_a_link_once_for_all_subscribers_from_level_3_on() {
 fn with_closed_window() -> Trio {
     let mut trio = Trio::new(quorate_state::LEVEL);
     trio.subscribe(6, |conn| format!("to/{conn}"));
-    trio.slow_down(trio.leader, trio.follower);
+    trio.leave_follower_behind();
     (1..=5).for_each(|conn| trio.publish_large(trio.leader, conn, &format!("to/{conn}"), false));
     trio.assert_delivered(trio.follower, 3, []);
     trio
