@@ -6,6 +6,8 @@
 //! corruption, never a torn write; a body is in its new file, durable, before its old place goes away.
 //! Limits: BODY_FILE_BYTES_DEFAULT, BODIES_PER_FILE_MAX, BODY_HANDLES_MAX. See: docs/formats/log-record.md.
 
+mod format;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::sync::Arc;
@@ -13,25 +15,19 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
-use crate::cache::{Cache, Cached, DrainDetector, Place};
+use self::format::{
+    BODY_HEADER_BYTES, BODY_ROW_BYTES, BodyPosition, decode_header, decode_row, decode_table, encode_table,
+    other_version, table_end,
+};
+use crate::cache::{Cache, Cached, DrainDetector, Place, part_of};
 use crate::copy::Copies;
 use crate::disk::{Disk, DiskFile, is_no_space, read_up_to};
-use crate::field::{array, length_u32, memory, put, u32_at, u64_at};
-use crate::limits::{BODIES_PER_FILE_MAX, BODY_FILE_LIVE_DIVISOR, BODY_FILES_MERGED_MIN, BODY_HANDLES_MAX};
+use crate::field::{length_u32, memory, u32_at, u64_at};
+use crate::limits::{
+    BODIES_PER_FILE_MAX, BODY_FILE_LIVE_DIVISOR, BODY_FILES_MERGED_MIN, BODY_HANDLES_MAX, BODY_WRITE_BYTES,
+};
 use crate::payload::{Offer, Payload, Sources};
 use crate::{Group, Index};
-
-/// Magic of a body file.
-pub const BODY_MAGIC: [u8; 8] = *b"QBODIES\0";
-
-/// Version of the body file format.
-pub const BODY_VERSION: u8 = 1;
-
-/// Bytes before the table.
-pub const BODY_HEADER_BYTES: usize = 64;
-
-/// Bytes of one row of the table.
-pub const BODY_ROW_BYTES: usize = 24;
 
 /// An operation on body files failed.
 #[derive(Debug, thiserror::Error)]
@@ -71,18 +67,6 @@ impl BodyError {
         matches!(self, Self::Io { source, .. } if is_no_space(source))
     }
 }
-
-/// Place of a body.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct BodyPosition {
-    index: Index,
-    file: u32,
-    offset: u32,
-    bytes: u32,
-    checksum: u32,
-}
-
-const _: () = assert!(size_of::<BodyPosition>() == 24);
 
 /// Body files. Clones share them; every method may be called from any thread.
 #[derive(Clone)]
@@ -227,7 +211,7 @@ impl Bodies {
             if let Some(cached) = self.inner.cache.lock().get(Place::Body(position.file, position.offset)) {
                 return Ok(Some(cached.data));
             }
-            match self.inner.read_at(group, position) {
+            match self.inner.read_ahead(group, position) {
                 Ok(body) => return Ok(Some(body)),
                 // The file may have been merged away since the lookup.
                 Err(error) if self.inner.state.read().position(group, index) == Some(position) => {
@@ -304,25 +288,8 @@ impl Bodies {
         mut read: impl FnMut(Index) -> Result<Option<Bytes>, E>,
     ) -> Result<u64, E> {
         let _alone = self.inner.maintenance.lock();
-        let mut written = 0;
-        let mut batch: Vec<(Index, Bytes)> = Vec::new();
-        let mut batch_bytes = 0;
-        for index in indexes {
-            let Some(body) = read(*index)? else { continue };
-            let full =
-                batch_bytes + body.len() as u64 > self.inner.file_bytes || batch.len() >= BODIES_PER_FILE_MAX;
-            if full && !batch.is_empty() {
-                written += self.inner.write_file(group, &batch)?;
-                batch.clear();
-                batch_bytes = 0;
-            }
-            batch_bytes += body.len() as u64;
-            batch.push((*index, body));
-        }
-        if !batch.is_empty() {
-            written += self.inner.write_file(group, &batch)?;
-        }
-        Ok(written)
+        let body = |index: &Index| read(*index).transpose().map(|body| Ok((*index, body?)));
+        self.inner.write_files(group, indexes.iter().filter_map(body))
     }
 
     /// Takes in a body that arrives with a snapshot of its group. Bodies come in ascending order of index. They can
@@ -414,6 +381,15 @@ impl State {
         bodies.get(slot).copied()
     }
 
+    /// The bodies after this one that a read of up to `bytes_max` from its start can include.
+    fn following(&self, group: Group, first: BodyPosition, bytes_max: u64) -> Vec<BodyPosition> {
+        let bodies = self.groups.get(&group).map(Vec::as_slice).unwrap_or_default();
+        let next = bodies.partition_point(|body| body.index <= first.index);
+        let reach = first.end()..=u64::from(first.offset) + bytes_max;
+        let is_near = |body: &&BodyPosition| body.file == first.file && reach.contains(&body.end());
+        bodies.iter().skip(next).take_while(is_near).copied().collect()
+    }
+
     /// Takes in a file; where a body is known already, the newer file counts.
     fn adopt(&mut self, group: Group, number: u32, bytes: u64, rows: &[BodyPosition]) {
         self.number_next = self.number_next.max(number + 1);
@@ -469,6 +445,33 @@ impl Inner {
         move |source| BodyError::Io { operation, path, source }
     }
 
+    /// Writes bodies that are sorted by index, and holds those of one file at a time. Gives the bytes written.
+    fn write_files<E: From<BodyError>>(
+        &self,
+        group: Group,
+        bodies: impl Iterator<Item = Result<(Index, Bytes), E>>,
+    ) -> Result<u64, E> {
+        let mut written = 0;
+        let mut batch: Vec<(Index, Bytes)> = Vec::new();
+        let mut batch_bytes = 0;
+        for body in bodies {
+            let (index, body) = body?;
+            let full =
+                batch_bytes + body.len() as u64 > self.file_bytes || batch.len() >= BODIES_PER_FILE_MAX;
+            if full && !batch.is_empty() {
+                written += self.write_file(group, &batch)?;
+                batch.clear();
+                batch_bytes = 0;
+            }
+            batch_bytes += body.len() as u64;
+            batch.push((index, body));
+        }
+        if !batch.is_empty() {
+            written += self.write_file(group, &batch)?;
+        }
+        Ok(written)
+    }
+
     /// Writes one file, makes it durable, then readable.
     fn write_file(&self, group: Group, bodies: &[(Index, Bytes)]) -> Result<u64, BodyError> {
         let number = {
@@ -477,24 +480,39 @@ impl Inner {
             state.number_next += 1;
             number
         };
-        let (bytes, rows) = encode_file(group, number, bodies);
+        let (table, rows) = encode_table(group, number, bodies);
         let path = self.path(group, number);
         let draft = format!("{path}.draft");
-        if let Err(error) = self.write_draft(&draft, &path, &bytes) {
+        if let Err(error) = self.write_draft(&draft, &path, &table, bodies) {
             // Whatever is left of it is removed at the next open; the error is what matters.
             let _ = self.disk.unlink(&draft);
             return Err(error);
         }
-        let table = bytes.get(..table_end(rows.len())).unwrap_or_default();
         // Where it is missing it is made again at the next start.
-        let _ = self.copies.write(&table_name(group, number), table);
-        self.state.write().adopt(group, number, bytes.len() as u64, &rows);
-        Ok(bytes.len() as u64)
+        let _ = self.copies.write(&table_name(group, number), &table);
+        let bytes = rows.last().map_or(table.len() as u64, BodyPosition::end);
+        self.state.write().adopt(group, number, bytes, &rows);
+        Ok(bytes)
     }
 
-    fn write_draft(&self, draft: &str, path: &str, bytes: &[u8]) -> Result<(), BodyError> {
+    fn write_draft(
+        &self,
+        draft: &str,
+        path: &str,
+        table: &[u8],
+        bodies: &[(Index, Bytes)],
+    ) -> Result<(), BodyError> {
         let file = self.disk.create(draft, 0).map_err(Self::io("create", draft))?;
-        file.write_at(0, bytes).map_err(Self::io("write", draft))?;
+        let (mut written, mut piece) = (0, table.to_vec());
+        for (_, body) in bodies {
+            if piece.len() >= BODY_WRITE_BYTES {
+                file.write_at(written, &piece).map_err(Self::io("write", draft))?;
+                written += piece.len() as u64;
+                piece.clear();
+            }
+            piece.extend_from_slice(body);
+        }
+        file.write_at(written, &piece).map_err(Self::io("write", draft))?;
         file.sync_data().map_err(Self::io("sync", draft))?;
         self.disk.rename(draft, path).map_err(Self::io("rename", draft))?;
         self.disk.sync_directory(&self.directory).map_err(Self::io("sync directory", &self.directory))
@@ -517,44 +535,39 @@ impl Inner {
         Ok(file)
     }
 
-    fn read_at(&self, group: Group, position: BodyPosition) -> Result<Bytes, BodyError> {
-        let ahead = self.drains.lock().read_bytes(group, position.index);
-        let length = memory(ahead.max(u64::from(position.bytes)));
-        let path = self.path(group, position.file);
-        let file = self.handle(group, position.file)?;
-        let chunk =
-            read_up_to(file.as_ref(), u64::from(position.offset), length).map_err(Self::io("read", &path))?;
-        let chunk = Bytes::from(chunk);
-        let wanted =
-            slice_of(&chunk, position.offset, &position).filter(|body| position.matches(group, body));
-        let body = wanted.ok_or(BodyError::Corrupt { path, what: "a body does not match its checksum" })?;
-        self.remember_chunk(group, position, &chunk);
+    /// Reads a body and the next ones of its file into the cache.
+    fn read_ahead(&self, group: Group, first: BodyPosition) -> Result<Bytes, BodyError> {
+        let ahead = self.drains.lock().read_bytes(group, first.index);
+        let following = self.state.read().following(group, first, ahead);
+        let (body, others) = self.read_run(group, first, &following)?;
+        let mut cache = self.cache.lock();
+        for (position, data) in [(&first, body.clone())].into_iter().chain(following.iter().zip(others)) {
+            if !data.is_empty() {
+                let cached = Cached { term: 0, entry_type: 0, data, context: Bytes::new() };
+                cache.insert(Place::Body(position.file, position.offset), cached);
+            }
+        }
         Ok(body)
     }
 
-    fn remember_chunk(&self, group: Group, first: BodyPosition, chunk: &Bytes) {
-        let neighbours: Vec<BodyPosition> = {
-            let state = self.state.read();
-            let bodies = state.groups.get(&group).map(Vec::as_slice).unwrap_or_default();
-            let start = bodies.partition_point(|body| body.index < first.index);
-            let end = u64::from(first.offset) + chunk.len() as u64;
-            let inside = |body: &&BodyPosition| {
-                body.file == first.file && u64::from(body.offset) + u64::from(body.bytes) <= end
-            };
-            bodies.iter().skip(start).take_while(inside).copied().collect()
+    /// A body, and those that follow it up to the first that is damaged.
+    fn read_run(
+        &self,
+        group: Group,
+        first: BodyPosition,
+        following: &[BodyPosition],
+    ) -> Result<(Bytes, Vec<Bytes>), BodyError> {
+        let path = self.path(group, first.file);
+        let file = self.handle(group, first.file)?;
+        let (start, end) = (u64::from(first.offset), following.last().unwrap_or(&first).end());
+        let span = read_up_to(file.as_ref(), start, memory(end - start)).map_err(Self::io("read", &path))?;
+        let span = Bytes::from(span);
+        let checked = |at: &BodyPosition| {
+            part_of(&span, start, u64::from(at.offset)..at.end()).filter(|body| at.matches(group, body))
         };
-        let mut cache = self.cache.lock();
-        for body in neighbours {
-            let Some(data) = slice_of(chunk, first.offset, &body).filter(|data| body.matches(group, data))
-            else {
-                break;
-            };
-            if data.is_empty() {
-                continue;
-            }
-            let cached = Cached { term: 0, entry_type: 0, data, context: Bytes::new() };
-            cache.insert(Place::Body(body.file, body.offset), cached);
-        }
+        let body =
+            checked(&first).ok_or(BodyError::Corrupt { path, what: "a body does not match its checksum" })?;
+        Ok((body, following.iter().map_while(checked).collect()))
     }
 
     fn sweep_group(
@@ -563,7 +576,7 @@ impl Inner {
         live: &dyn Fn(Group, Index) -> bool,
         outcome: &mut SweepOutcome,
     ) -> Result<(), BodyError> {
-        let (bodies, files) = {
+        let (mut alive, files) = {
             let state = self.state.read();
             if state.installing.contains(&group) {
                 return Ok(());
@@ -571,9 +584,9 @@ impl Inner {
             (state.groups.get(&group).cloned().unwrap_or_default(), state.files_of(group))
         };
         let mut live_bytes: BTreeMap<u32, u64> = files.iter().map(|number| (*number, 0)).collect();
-        let mut alive: BTreeSet<Index> = BTreeSet::new();
-        for body in bodies.iter().filter(|body| live(group, body.index)) {
-            alive.insert(body.index);
+        let unused: Vec<Index> =
+            alive.extract_if(.., |body| !live(group, body.index)).map(|body| body.index).collect();
+        for body in &alive {
             *live_bytes.entry(body.file).or_default() += u64::from(body.bytes).max(1);
         }
         let sizes: BTreeMap<u32, u64> =
@@ -581,10 +594,12 @@ impl Inner {
         let size = |number: &u32| sizes.get(number).copied().unwrap_or(0);
         let dead: Vec<u32> = live_bytes.iter().filter(|(_, b)| **b == 0).map(|(n, _)| *n).collect();
         let sparse = self.sparse_files(&live_bytes, &size);
-        let merged = self.merge(group, &bodies, &alive, &sparse, outcome)?;
-        let gone: BTreeSet<u32> = dead.into_iter().chain(merged).collect();
+        let kept = alive.into_iter().filter(|body| sparse.contains(&body.file));
+        outcome.bytes_rewritten +=
+            self.write_files(group, kept.map(|body| self.read_to_merge(group, body)))?;
+        let gone: BTreeSet<u32> = dead.into_iter().chain(sparse).collect();
         if let Some(bodies) = self.state.write().groups.get_mut(&group) {
-            bodies.retain(|body| !gone.contains(&body.file) && alive.contains(&body.index));
+            bodies.retain(|body| !gone.contains(&body.file) && unused.binary_search(&body.index).is_err());
         }
         outcome.files_unlinked += gone.len() as u64;
         outcome.bytes_freed += self.unlink_files(&gone.into_iter().collect::<Vec<_>>())?;
@@ -602,40 +617,18 @@ impl Inner {
         if worth { sparse } else { BTreeSet::new() }
     }
 
-    /// Rewrites what is alive in sparse files; returns the files that are not needed any more.
-    fn merge(
-        &self,
-        group: Group,
-        bodies: &[BodyPosition],
-        alive: &BTreeSet<Index>,
-        sparse: &BTreeSet<u32>,
-        outcome: &mut SweepOutcome,
-    ) -> Result<Vec<u32>, BodyError> {
-        let mut batch: Vec<(Index, Bytes)> = Vec::new();
-        let mut bytes = 0;
-        let kept = bodies.iter().filter(|body| sparse.contains(&body.file) && alive.contains(&body.index));
-        for position in kept {
-            if bytes >= self.file_bytes || batch.len() >= BODIES_PER_FILE_MAX {
-                outcome.bytes_rewritten += self.write_file(group, &batch)?;
-                batch.clear();
-                bytes = 0;
+    /// Reads one body, past the cache: no client waits for it or its neighbours.
+    fn read_to_merge(&self, group: Group, position: BodyPosition) -> Result<(Index, Bytes), BodyError> {
+        let read = || self.read_run(group, position, &[]).map(|(body, _)| (position.index, body));
+        let restore = |body: &[u8]| self.restore(group, position.index, body);
+        match read() {
+            Err(BodyError::Corrupt { .. })
+                if self.mend(group, position.index, restore) == Some(Offer::Taken) =>
+            {
+                read()
             }
-            let restore = |body: &[u8]| self.restore(group, position.index, body);
-            let body = match self.read_at(group, *position) {
-                Err(BodyError::Corrupt { .. })
-                    if self.mend(group, position.index, restore) == Some(Offer::Taken) =>
-                {
-                    self.read_at(group, *position)?
-                }
-                read => read?,
-            };
-            bytes += body.len() as u64;
-            batch.push((position.index, body));
+            read => read,
         }
-        if !batch.is_empty() {
-            outcome.bytes_rewritten += self.write_file(group, &batch)?;
-        }
-        Ok(sparse.iter().copied().collect())
     }
 
     fn unlink_files(&self, numbers: &[u32]) -> Result<u64, BodyError> {
@@ -656,23 +649,6 @@ impl Inner {
     }
 }
 
-impl BodyPosition {
-    fn matches(&self, group: Group, body: &[u8]) -> bool {
-        self.checksum == body_checksum(group, self.index, body)
-    }
-}
-
-fn slice_of(chunk: &Bytes, chunk_offset: u32, body: &BodyPosition) -> Option<Bytes> {
-    let start = body.offset.checked_sub(chunk_offset)? as usize;
-    let end = start.checked_add(body.bytes as usize)?;
-    (end <= chunk.len()).then(|| chunk.slice(start..end))
-}
-
-fn body_checksum(group: Group, index: Index, body: &[u8]) -> u32 {
-    let crc = crc32c::crc32c_append(crc32c::crc32c(&group.to_le_bytes()), &index.to_le_bytes());
-    crc32c::crc32c_append(crc, body)
-}
-
 fn body_name(group: Group, number: u32) -> String {
     format!("group-{group:010}-{number:010}")
 }
@@ -683,53 +659,12 @@ fn parse_name(name: &str) -> Option<(Group, u32)> {
     (body_name(group, number) == name).then_some((group, number))
 }
 
-fn encode_file(group: Group, number: u32, bodies: &[(Index, Bytes)]) -> (Vec<u8>, Vec<BodyPosition>) {
-    let mut offset = BODY_HEADER_BYTES + bodies.len() * BODY_ROW_BYTES;
-    let mut bytes = vec![0; offset];
-    let mut rows = Vec::with_capacity(bodies.len());
-    for (slot, (index, body)) in bodies.iter().enumerate() {
-        let checksum = body_checksum(group, *index, body);
-        let position = BodyPosition {
-            index: *index,
-            file: number,
-            offset: length_u32(offset),
-            bytes: length_u32(body.len()),
-            checksum,
-        };
-        let row = BODY_HEADER_BYTES + slot * BODY_ROW_BYTES;
-        put(&mut bytes, row, &index.to_le_bytes());
-        put(&mut bytes, row + 8, &position.offset.to_le_bytes());
-        put(&mut bytes, row + 12, &position.bytes.to_le_bytes());
-        put(&mut bytes, row + 16, &checksum.to_le_bytes());
-        bytes.extend_from_slice(body);
-        offset += body.len();
-        rows.push(position);
-    }
-    put(&mut bytes, 0, &BODY_MAGIC);
-    put(&mut bytes, 8, &[BODY_VERSION]);
-    put(&mut bytes, 12, &group.to_le_bytes());
-    put(&mut bytes, 16, &number.to_le_bytes());
-    put(&mut bytes, 20, &length_u32(bodies.len()).to_le_bytes());
-    put(&mut bytes, 24, &(offset as u64).to_le_bytes());
-    let table = bytes.get(BODY_HEADER_BYTES..BODY_HEADER_BYTES + bodies.len() * BODY_ROW_BYTES);
-    let table_crc = crc32c::crc32c(table.unwrap_or_default());
-    put(&mut bytes, 32, &table_crc.to_le_bytes());
-    let header_crc = crc32c::crc32c(bytes.get(..36).unwrap_or_default());
-    put(&mut bytes, 36, &header_crc.to_le_bytes());
-    (bytes, rows)
-}
-
 /// How names of copies of tables begin.
 const TABLES: &str = "tables-";
 
 /// Name of the copy of a body file's header and table.
 fn table_name(group: Group, number: u32) -> String {
     format!("{TABLES}{group:010}-{number:010}")
-}
-
-/// Where the table of a body file ends.
-fn table_end(count: usize) -> usize {
-    BODY_HEADER_BYTES + count * BODY_ROW_BYTES
 }
 
 /// Copies the header and the table of a file, which are whole.
@@ -766,18 +701,6 @@ fn mend_table(
     Ok(Some(rows))
 }
 
-/// Rows of a table with its header, if both are whole.
-fn decode_table(bytes: &[u8], group: Group, number: u32, length: u64) -> Option<Vec<BodyPosition>> {
-    let count = decode_header(bytes, group, number, length)?;
-    let table = bytes.get(BODY_HEADER_BYTES..table_end(count))?;
-    let whole = u32_at(bytes, 32)? == crc32c::crc32c(table);
-    table
-        .chunks_exact(BODY_ROW_BYTES)
-        .map(|row| decode_row(row, number))
-        .collect::<Option<_>>()
-        .filter(|_| whole)
-}
-
 fn read_table(
     file: &dyn DiskFile,
     path: &str,
@@ -799,33 +722,4 @@ fn read_table(
     let rows: Option<Vec<BodyPosition>> =
         table.chunks_exact(BODY_ROW_BYTES).map(|row| decode_row(row, number)).collect();
     rows.ok_or(corrupt("its table is too short"))
-}
-
-/// The version of a header that is whole but not of this program's version: it is not damage.
-fn other_version(header: &[u8]) -> Option<u8> {
-    let whole =
-        array(header, 0) == Some(BODY_MAGIC) && u32_at(header, 36) == Some(crc32c::crc32c(header.get(..36)?));
-    header.get(8).copied().filter(|version| whole && *version != BODY_VERSION)
-}
-
-/// Number of bodies, if the header is that of this file and the file has its full length.
-fn decode_header(header: &[u8], group: Group, number: u32, length: u64) -> Option<usize> {
-    let intact = array(header, 0) == Some(BODY_MAGIC)
-        && header.get(8) == Some(&BODY_VERSION)
-        && u32_at(header, 12) == Some(group)
-        && u32_at(header, 16) == Some(number)
-        && u64_at(header, 24) == Some(length)
-        && u32_at(header, 36) == Some(crc32c::crc32c(header.get(..36)?));
-    let count = usize::try_from(u32_at(header, 20)?).ok()?;
-    (intact && count <= BODIES_PER_FILE_MAX).then_some(count)
-}
-
-fn decode_row(row: &[u8], file: u32) -> Option<BodyPosition> {
-    Some(BodyPosition {
-        index: u64_at(row, 0)?,
-        file,
-        offset: u32_at(row, 8)?,
-        bytes: u32_at(row, 12)?,
-        checksum: u32_at(row, 16)?,
-    })
 }

@@ -5,10 +5,12 @@
 //! Limits: the bytes given to `new`, CACHE_ENTRY_OVERHEAD_BYTES. See: docs/decisions/0075-entries-leave-memory.md.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 
 use bytes::Bytes;
 
 use crate::Term;
+use crate::field::memory;
 use crate::limits::CACHE_ENTRY_OVERHEAD_BYTES;
 
 /// A place on disk.
@@ -74,6 +76,15 @@ impl Cache {
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
+}
+
+/// The bytes at these offsets of a file, in a `span` that was read from `start`; `None` if it lacks some.
+///
+/// A part is a copy. A slice would keep the whole span in memory, uncounted, for as long as the cache or a delivery holds it.
+pub fn part_of(span: &Bytes, start: u64, offsets: Range<u64>) -> Option<Bytes> {
+    let part =
+        span.get(memory(offsets.start.checked_sub(start)?)..memory(offsets.end.checked_sub(start)?))?;
+    Some(if part.len() == span.len() { span.clone() } else { Bytes::copy_from_slice(part) })
 }
 
 /// Tells a drain of a backlog from single reads, per group.

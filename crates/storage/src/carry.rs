@@ -151,7 +151,7 @@ impl Log {
                 ranges.insert(group, (index.floor + 1, highest));
             }
         }
-        Ok(CarryOver { reader: self.reader(), segment, ranges, slow, body_bytes: 0 })
+        Ok(CarryOver { reader: self.reader().for_one_pass(), segment, ranges, slow, body_bytes: 0 })
     }
 
     /// Drops the segment of a preparation whose bodies were copied.
@@ -211,7 +211,7 @@ impl Log {
     }
 
     fn move_entries(&mut self, moves: &[(Group, Index)]) -> Result<(), LogError> {
-        let reader = self.reader();
+        let reader = self.reader().for_one_pass();
         let mut batch = Vec::new();
         let mut bytes = 0;
         for (group, index) in moves {

@@ -44,7 +44,13 @@ pub const CACHE_ENTRY_OVERHEAD_BYTES: u64 = 160;
 /// miss once per chunk.
 pub const READ_AHEAD_BYTES: u64 = 256 << 10;
 
-/// Size of a body file unless configured: a file is built in memory and written whole.
+/// Cache of a reader that carries entries out of a segment: one read ahead, also of the smallest entries.
+pub const ONE_PASS_CACHE_BYTES: u64 = 4 * READ_AHEAD_BYTES;
+
+/// Bytes of a body file that are gathered for one write.
+pub const BODY_WRITE_BYTES: usize = 256 << 10;
+
+/// Size of a body file unless configured. Its bodies are in memory while it is written.
 pub const BODY_FILE_BYTES_DEFAULT: u64 = 16 << 20;
 
 /// Bodies in one body file: bounds its table at 768 KiB.

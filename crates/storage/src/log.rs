@@ -296,7 +296,7 @@ impl Log {
 
     /// A reader; any number of them may live.
     pub fn reader(&self) -> LogReader {
-        LogReader { shared: self.shared.clone() }
+        LogReader { shared: self.shared.clone(), recent: self.shared.recent.clone() }
     }
 
     /// The body files.

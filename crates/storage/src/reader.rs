@@ -15,12 +15,12 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
 use crate::bodies::{Bodies, BodyError};
-use crate::cache::{Cache, Cached, DrainDetector, Place};
+use crate::cache::{Cache, Cached, DrainDetector, Place, part_of};
 use crate::copy::Copies;
 use crate::disk::{DiskFile, read_up_to};
 use crate::field::memory;
 use crate::index::{LogIndex, Position};
-use crate::limits::MENDED_AT_ONCE;
+use crate::limits::{MENDED_AT_ONCE, ONE_PASS_CACHE_BYTES};
 use crate::payload::{Offer, Payload, PayloadSource, Sources};
 use crate::record::{Header, Kind, SegmentHeader, split_payload, verify};
 use crate::recovery::LostEntry;
@@ -92,9 +92,8 @@ pub struct Shared {
     /// Directory of the segments.
     pub directory: String,
     pub index: RwLock<LogIndex>,
-    pub cache: Arc<Mutex<Cache>>,
+    pub recent: Arc<Recent>,
     pub bodies: Bodies,
-    pub drains: Mutex<DrainDetector>,
     pub copies: Copies,
     /// Where payloads of damaged records come from.
     pub sources: Sources,
@@ -104,12 +103,25 @@ pub struct Shared {
     pub failed: AtomicBool,
 }
 
+/// What readers remember of their reads.
+pub struct Recent {
+    cache: Arc<Mutex<Cache>>,
+    drains: Mutex<DrainDetector>,
+}
+
+impl Recent {
+    pub fn new(cache: Arc<Mutex<Cache>>) -> Arc<Self> {
+        Arc::new(Self { cache, drains: Mutex::default() })
+    }
+}
+
 /// Reads a log. Clones read the same log; any number of threads may read while one writes.
 ///
 /// An entry can be read from the moment `Log::append` returns, before it is synced.
 #[derive(Clone)]
 pub struct LogReader {
     pub(crate) shared: Arc<Shared>,
+    pub(crate) recent: Arc<Recent>,
 }
 
 struct Located {
@@ -120,6 +132,11 @@ struct Located {
 }
 
 impl LogReader {
+    /// A reader for entries that are read once, in order. It neither fills the clients' cache nor hides their drains.
+    pub(crate) fn for_one_pass(self) -> Self {
+        Self { recent: Recent::new(Arc::new(Mutex::new(Cache::new(ONE_PASS_CACHE_BYTES)))), ..self }
+    }
+
     /// First index of the group's log: one above the last index that was dropped or covered by a snapshot.
     pub fn first_index(&self, group: Group) -> Index {
         self.shared.index.read().groups.get(&group).map_or(1, |group| group.floor + 1)
@@ -230,7 +247,7 @@ impl LogReader {
         loop {
             let Some(located) = self.locate(group, index) else { return Ok(None) };
             let place = Place::Log(located.position.segment, located.position.offset);
-            if let Some(cached) = self.shared.cache.lock().get(place) {
+            if let Some(cached) = self.recent.cache.lock().get(place) {
                 return Ok(Some(entry_of(index, cached)));
             }
             if let Some(cached) = self.read_record(group, index, &located)? {
@@ -339,7 +356,7 @@ impl LogReader {
 
     /// Bytes the cache holds.
     pub fn cache_bytes(&self) -> u64 {
-        self.shared.cache.lock().bytes()
+        self.recent.cache.lock().bytes()
     }
 
     pub(crate) fn segment_path(&self, number: u32) -> String {
@@ -363,21 +380,20 @@ impl LogReader {
         located: &Located,
     ) -> Result<Option<Cached>, ReadError> {
         let (first, seed) = (located.position, located.header.seed());
-        let ahead = self.shared.drains.lock().read_bytes(group, index);
+        let ahead = self.recent.drains.lock().read_bytes(group, index);
         let run = self.shared.index.read().groups.get(&group).map(|group| group.run(index, first, ahead));
         let Some(run) = run else { return Ok(None) };
-        let chunk = read_run(located.file.as_ref(), &run).map_err(|source| ReadError::Io {
+        let span = read_span(located.file.as_ref(), &run).map_err(|source| ReadError::Io {
             file: segment_name(first.segment),
             offset: u64::from(first.offset),
             source,
         })?;
-        let mut at = 0;
         let check = |(position, index): (&Position, Index)| {
-            let header = verify(seed, chunk.get(at..)?)?;
+            let record = part_of(&span, u64::from(first.offset), u64::from(position.offset)..position.end())?;
+            let header = verify(seed, &record)?;
             let is_wanted = matches!(header.kind, Kind::Entry | Kind::EntryCopy)
                 && (header.group, header.index) == (group, index);
-            let cached = cached_of(&chunk, at, &header).filter(|_| is_wanted)?;
-            at += memory(position.record_bytes());
+            let cached = cached_of(&record, &header).filter(|_| is_wanted)?;
             Some((Place::Log(position.segment, position.offset), cached))
         };
         // Damage further on is reported to whoever asks for that entry.
@@ -385,7 +401,7 @@ impl LogReader {
         let Some((_, found)) = valid.first().filter(|(_, found)| found.term == located.term).cloned() else {
             return Ok(None);
         };
-        let mut cache = self.shared.cache.lock();
+        let mut cache = self.recent.cache.lock();
         for (place, cached) in valid {
             cache.insert(place, cached);
         }
@@ -393,18 +409,12 @@ impl LogReader {
     }
 }
 
-/// The records at these ascending places, back to back, as far as the file has them. What lies between them is neither checked nor
-/// kept: all groups share the log, so each would pay for all of it. It is read all the same, because a scrub empties the page
-/// cache, and separate reads would each wait for the device.
-fn read_run(file: &dyn DiskFile, run: &[Position]) -> io::Result<Bytes> {
+/// The records at these ascending places, as far as the file has them, and those of other groups between them. A scrub empties
+/// the page cache, so separate reads would each wait for the device.
+fn read_span(file: &dyn DiskFile, run: &[Position]) -> io::Result<Bytes> {
     let (Some(first), Some(last)) = (run.first(), run.last()) else { return Ok(Bytes::new()) };
     let start = u64::from(first.offset);
-    let span = read_up_to(file, start, memory(last.end() - start))?;
-    if run.len() == 1 {
-        return Ok(span.into());
-    }
-    let record = |at: &Position| span.get(memory(u64::from(at.offset) - start)..memory(at.end() - start));
-    Ok(run.iter().map_while(record).collect::<Vec<_>>().concat().into())
+    Ok(read_up_to(file, start, memory(last.end() - start))?.into())
 }
 
 fn entry_of(index: Index, cached: Cached) -> EntryRecord {
@@ -412,7 +422,7 @@ fn entry_of(index: Index, cached: Cached) -> EntryRecord {
     EntryRecord { index, term, entry_type, data, context }
 }
 
-fn cached_of(chunk: &Bytes, at: usize, header: &Header) -> Option<Cached> {
-    let (data, context) = split_payload(chunk, at, header)?;
+fn cached_of(record: &Bytes, header: &Header) -> Option<Cached> {
+    let (data, context) = split_payload(record, header)?;
     Some(Cached { term: header.term, entry_type: header.entry_type, data, context })
 }

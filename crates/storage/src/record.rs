@@ -342,9 +342,8 @@ fn memory_padded(payload_bytes: usize) -> usize {
 }
 
 /// Data and context of an entry record.
-pub fn split_payload(record: &Bytes, at: usize, header: &Header) -> Option<(Bytes, Bytes)> {
-    let start = at.checked_add(RECORD_HEADER_BYTES)?;
-    let end = at.checked_add(header.record_bytes())?;
+pub fn split_payload(record: &Bytes, header: &Header) -> Option<(Bytes, Bytes)> {
+    let (start, end) = (RECORD_HEADER_BYTES, header.record_bytes());
     let middle = end.checked_sub(header.context_bytes as usize)?;
     (end <= record.len() && start <= middle).then(|| (record.slice(start..middle), record.slice(middle..end)))
 }
@@ -436,7 +435,7 @@ mod tests {
         for (draft, header) in drafts.iter().zip(headers) {
             let record = rest.split_to(memory_padded(draft.payload_bytes()));
             assert_eq!(verify(7, &record), Some(header));
-            assert!(split_payload(&record, 0, &header) == Some((draft.data.clone(), draft.context.clone())));
+            assert!(split_payload(&record, &header) == Some((draft.data.clone(), draft.context.clone())));
         }
         assert!(rest.is_empty());
     }

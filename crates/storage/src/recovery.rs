@@ -14,13 +14,13 @@ use std::sync::atomic::AtomicBool;
 use parking_lot::{Mutex, RwLock};
 
 use crate::bodies::{Bodies, BodyError};
-use crate::cache::{Cache, DrainDetector};
+use crate::cache::Cache;
 use crate::copy::{Copies, CopyWriter, Row, SegmentCopy};
 use crate::disk::{Disk, DiskFile, read_up_to, write_zeros};
 use crate::field::{length_u32, memory};
 use crate::index::{GroupIndex, LogIndex, Position, SegmentState};
 use crate::log::{Head, Log, LogError, LogOptions, Spare, begin_segment};
-use crate::reader::Shared;
+use crate::reader::{Recent, Shared};
 use crate::record::{Draft, Header, Kind, SEGMENT_HEADER_BYTES, SegmentHeader, Stamp};
 use crate::segment::{LogFile, Scan, Tail, segment_name, spare_name};
 use crate::{Group, HardState, Index, Term};
@@ -298,9 +298,8 @@ pub fn open(disk: Arc<dyn Disk>, options: LogOptions) -> Result<(Log, Recovery),
     let shared = Shared {
         directory: directory.clone(),
         index: RwLock::new(LogIndex { groups, segments }),
-        cache,
+        recent: Recent::new(cache),
         bodies,
-        drains: Mutex::new(DrainDetector::default()),
         copies,
         sources: bodies_sources,
         mending: Mutex::new(()),

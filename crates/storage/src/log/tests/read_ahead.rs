@@ -1,7 +1,7 @@
 //! What a read of one group brings into the cache.
 
 use super::*;
-use crate::limits::{CACHE_ENTRY_OVERHEAD_BYTES, READ_AHEAD_BYTES};
+use crate::limits::{BODY_FILES_MERGED_MIN, BODY_WRITE_BYTES, CACHE_ENTRY_OVERHEAD_BYTES, READ_AHEAD_BYTES};
 
 const ENTRIES: Index = 40;
 
@@ -18,6 +18,22 @@ fn interleaved(gap_bytes: u64) -> (MemoryDisk, Log) {
     }
     log.sync().unwrap();
     drop(log);
+    let log = open();
+    (disk, log)
+}
+
+/// A log whose group 1 has so many body files, each with so many bodies.
+fn with_body_files(files: Index, bodies_each: Index) -> (MemoryDisk, Log) {
+    let disk = MemoryDisk::new();
+    let options = LogOptions { body_file_bytes: 16 << 20, cache_bytes: 4 << 20, ..options() };
+    let open = || Log::open(Arc::new(disk.clone()), options.clone()).unwrap().0;
+    let log = open();
+    for file in 0..files {
+        let indexes: Vec<Index> = (1..=bodies_each).map(|at| file * bodies_each + at).collect();
+        log.bodies().write(1, &indexes, |index| Ok::<_, BodyError>(Some(body(1, index, 1)))).unwrap();
+    }
+    drop(log);
+    disk.crash(1);
     let log = open();
     (disk, log)
 }
@@ -53,5 +69,62 @@ fn damage_ahead_fails_only_the_read_of_that_entry() {
     for index in 1..=ENTRIES {
         let expected = (index != 20).then(|| Some(body(1, index, 1)));
         assert_eq!(reader.body(1, index).ok(), expected, "entry {index}");
+    }
+}
+
+#[test]
+fn drain_reads_ahead_in_a_body_file() {
+    let reader = with_body_files(2, ENTRIES).1.reader();
+    for index in 1..=20 {
+        assert_eq!(reader.body(1, index).unwrap(), Some(body(1, index, 1)));
+    }
+    assert_eq!(reader.cache_bytes(), cost_up_to(ENTRIES));
+}
+
+#[test]
+fn damage_ahead_fails_only_the_read_of_that_body() {
+    let (disk, log) = with_body_files(1, ENTRIES);
+    let (path, bytes) = disk.files().into_iter().find(|(path, _)| path.starts_with("bodies/")).unwrap();
+    let from_20: usize = (20..=ENTRIES).map(|index| body(1, index, 1).len()).sum();
+    disk.corrupt(&path, bytes - from_20 as u64, 1).unwrap();
+    for index in 1..=ENTRIES {
+        let expected = (index != 20).then(|| Some(body(1, index, 1)));
+        assert_eq!(log.reader().body(1, index).ok(), expected, "body {index}");
+    }
+}
+
+#[test]
+fn what_is_read_keeps_no_neighbour_in_memory() {
+    for (_, log) in [interleaved(500), with_body_files(1, ENTRIES)] {
+        let read: Vec<Bytes> =
+            (1..=ENTRIES).map(|index| log.reader().body(1, index).unwrap().unwrap()).collect();
+        drop(log);
+        for body in read {
+            let own = body.try_into_mut().expect("nothing else shares its buffer");
+            assert!(own.capacity() < own.len() + 8, "{} bytes hold {}", own.len(), own.capacity());
+        }
+    }
+}
+
+#[test]
+fn carrying_entries_over_leaves_the_cache_alone() {
+    let (mut log, _) = open(&MemoryDisk::new());
+    append_entries(&mut log, 1, 1, ENTRIES);
+    let segment = log.droppable().unwrap().segment;
+    let outcome = log.drop_segment(segment, &|_| 10, &|_, _| true, SlowGroups::CopyTail).unwrap();
+    assert!(matches!(outcome, DropOutcome::Dropped { body_bytes: 1.., entries_moved: 1.. }), "{outcome:?}");
+    assert_eq!(log.reader().cache_bytes(), 0);
+}
+
+#[test]
+fn merging_body_files_leaves_the_cache_alone() {
+    let (files, bodies_each) = (BODY_FILES_MERGED_MIN as Index, 100);
+    let (_, log) = with_body_files(files, bodies_each);
+    let outcome = log.bodies().sweep(&|_, index| index % 10 != 0).unwrap();
+    assert_eq!((log.bodies().file_count(), log.reader().cache_bytes()), (1, 0));
+    assert_eq!(outcome.bytes_rewritten, log.bodies().bytes());
+    assert!(outcome.bytes_rewritten > 2 * BODY_WRITE_BYTES as u64, "the file takes several writes");
+    for index in 1..=files * bodies_each {
+        assert_eq!(log.reader().body(1, index).unwrap(), (index % 10 != 0).then(|| body(1, index, 1)));
     }
 }
