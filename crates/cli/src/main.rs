@@ -61,7 +61,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use anyhow::Context;
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{Args, CommandFactory, Parser, Subcommand};
 
 use exit::{EXIT_CODES_HELP, Failure, Outcome};
 use terminal::Tone;
@@ -186,6 +186,13 @@ fn main() -> ExitCode {
 }
 
 fn begin(words: Vec<OsString>) -> Outcome {
+    // Defining all commands takes megabytes, which a node and each of its workers would keep for as long as they run.
+    if let Some(args) = parse_alone(&["serve"], &words) {
+        return serve::run(args);
+    }
+    if let Some(args) = parse_alone(&["flow", "run"], &words) {
+        return flow::run(flow::FlowArgs::worker(args));
+    }
     let CommandLine { token_file, cafile, color, command } = CommandLine::parse_from(words);
     color.choose();
     http::use_cafile(cafile);
@@ -201,6 +208,14 @@ fn begin(words: Vec<OsString>) -> Outcome {
         http::use_token_file(token_file)?;
     }
     run(command)
+}
+
+/// The flags of the command with this name. `None` leaves the words to the whole definition: for another command, help, a mistake,
+/// or an option of all commands.
+fn parse_alone<Flags: Args>(name: &[&str], words: &[OsString]) -> Option<Flags> {
+    let (_, flags) = words.get(1..)?.split_at_checked(name.len()).filter(|(first, _)| *first == name)?;
+    let definition = Flags::augment_args(clap::Command::new("quorate").no_binary_name(true));
+    Flags::from_arg_matches(&definition.try_get_matches_from(flags).ok()?).ok()
 }
 
 /// Says on standard error why a command did not succeed, and what to do about it.
@@ -308,6 +323,38 @@ mod tests {
     fn parse(line: &str) -> Result<CommandLine, clap::Error> {
         let words = std::iter::once("quorate").chain(line.split(' ')).map(Into::into);
         CommandLine::try_parse_from(command_words::arrange(words, CommandLine::command).unwrap())
+    }
+
+    #[test]
+    fn a_command_alone_has_the_flags_that_it_has_among_all() {
+        let alone = |line: &str| {
+            let words: Vec<OsString> =
+                std::iter::once("quorate").chain(line.split(' ')).map(Into::into).collect();
+            let worker = parse_alone(&["flow", "run"], &words).map(flow::FlowArgs::worker);
+            let command = parse_alone(&["serve"], &words).map(Command::Serve).or(worker.map(Command::Flow));
+            command.map(|command| format!("{command:?}"))
+        };
+        for line in [
+            "serve",
+            "serve --config a.toml --exit-with-parent",
+            "flow run --unix flows.sock --child --listed --log-format json",
+            "flow run a b --brokers n1:8883,n2:8883 -u writer --cafile ca.pem",
+        ] {
+            assert_eq!(alone(line), Some(format!("{:?}", parse(line).unwrap().command)), "{line}");
+        }
+        for line in [
+            "status",
+            "flow",
+            "flow list",
+            "flow run a",
+            "serve --help",
+            "serve --config",
+            "serve --color never",
+            "--color never serve",
+            "flow run a --unix flows.sock --token-file token",
+        ] {
+            assert_eq!(alone(line), None, "{line}");
+        }
     }
 
     #[test]

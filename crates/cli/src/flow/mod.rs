@@ -75,6 +75,11 @@ enum Action {
 }
 
 impl FlowArgs {
+    /// `quorate flow run`.
+    pub fn worker(args: run::RunArgs) -> FlowArgs {
+        FlowArgs { action: Action::Run(Box::new(args)) }
+    }
+
     /// Whether the command asks no admin listener.
     pub fn is_tokenless(&self) -> bool {
         matches!(&self.action, Action::Import(_) | Action::Probe(_) | Action::Run(_) | Action::Tables(_))
