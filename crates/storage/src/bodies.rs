@@ -19,14 +19,15 @@ use self::format::{
     BODY_HEADER_BYTES, BODY_ROW_BYTES, BodyPosition, decode_header, decode_row, decode_table, encode_table,
     other_version, table_end,
 };
-use crate::cache::{Cache, Cached, DrainDetector, Place, part_of};
+use crate::cache::{Cache, Cached, Place};
 use crate::copy::Copies;
 use crate::disk::{Disk, DiskFile, is_no_space, read_up_to};
-use crate::field::{length_u32, memory, u32_at, u64_at};
+use crate::field::{length_u32, u32_at, u64_at};
 use crate::limits::{
     BODIES_PER_FILE_MAX, BODY_FILE_LIVE_DIVISOR, BODY_FILES_MERGED_MIN, BODY_HANDLES_MAX, BODY_WRITE_BYTES,
 };
 use crate::payload::{Offer, Payload, Sources};
+use crate::read_ahead::{LastReads, Pattern};
 use crate::{Group, Index};
 
 /// An operation on body files failed.
@@ -85,7 +86,7 @@ struct Inner {
     maintenance: Mutex<()>,
     handles: Mutex<VecDeque<(u32, Arc<dyn DiskFile>)>>,
     cache: Arc<Mutex<Cache>>,
-    drains: Mutex<DrainDetector>,
+    reads: Mutex<LastReads>,
 }
 
 #[derive(Default)]
@@ -175,7 +176,7 @@ impl Bodies {
             maintenance: Mutex::new(()),
             handles: Mutex::new(VecDeque::new()),
             cache,
-            drains: Mutex::new(DrainDetector::default()),
+            reads: Mutex::default(),
         };
         Ok(Self { inner: Arc::new(inner) })
     }
@@ -381,13 +382,11 @@ impl State {
         bodies.get(slot).copied()
     }
 
-    /// The bodies after this one that a read of up to `bytes_max` from its start can include.
-    fn following(&self, group: Group, first: BodyPosition, bytes_max: u64) -> Vec<BodyPosition> {
+    /// How many bodies of the group lie up to this one, and those after it.
+    fn split_after(&self, group: Group, index: Index) -> (u64, &[BodyPosition]) {
         let bodies = self.groups.get(&group).map(Vec::as_slice).unwrap_or_default();
-        let next = bodies.partition_point(|body| body.index <= first.index);
-        let reach = first.end()..=u64::from(first.offset) + bytes_max;
-        let is_near = |body: &&BodyPosition| body.file == first.file && reach.contains(&body.end());
-        bodies.iter().skip(next).take_while(is_near).copied().collect()
+        let (before, after) = bodies.split_at(bodies.partition_point(|body| body.index <= index));
+        (before.len() as u64, after)
     }
 
     /// Takes in a file; where a body is known already, the newer file counts.
@@ -527,7 +526,8 @@ impl Inner {
             return Ok(entry.1);
         }
         let path = self.path(group, number);
-        let file = self.disk.open(&path).map_err(Self::io("open", &path))?;
+        // Each returning session of a fleet opens the same files again. Starts and scrubs ask the device.
+        let file = self.disk.open_cached(&path).map_err(Self::io("open", &path))?;
         if handles.len() >= BODY_HANDLES_MAX {
             handles.pop_front();
         }
@@ -537,9 +537,17 @@ impl Inner {
 
     /// Reads a body and the next ones of its file into the cache.
     fn read_ahead(&self, group: Group, first: BodyPosition) -> Result<Bytes, BodyError> {
-        let ahead = self.drains.lock().read_bytes(group, first.index);
-        let following = self.state.read().following(group, first, ahead);
-        let (body, others) = self.read_run(group, first, &following)?;
+        let (pattern, following) = {
+            let (state, mut reads) = (self.state.read(), self.reads.lock());
+            let (number, after) = state.split_after(group, first.index);
+            let pattern = reads.pattern(group, number);
+            let reach = first.end()..=u64::from(first.offset) + pattern.bytes();
+            let is_near = |body: &&BodyPosition| body.file == first.file && reach.contains(&body.end());
+            let following: Vec<BodyPosition> = after.iter().take_while(is_near).copied().collect();
+            reads.note(group, number, 1 + following.len());
+            (pattern, following)
+        };
+        let (body, others) = self.read_run(group, first, &following, pattern)?;
         let mut cache = self.cache.lock();
         for (position, data) in [(&first, body.clone())].into_iter().chain(following.iter().zip(others)) {
             if !data.is_empty() {
@@ -556,14 +564,14 @@ impl Inner {
         group: Group,
         first: BodyPosition,
         following: &[BodyPosition],
+        pattern: Pattern,
     ) -> Result<(Bytes, Vec<Bytes>), BodyError> {
         let path = self.path(group, first.file);
         let file = self.handle(group, first.file)?;
-        let (start, end) = (u64::from(first.offset), following.last().unwrap_or(&first).end());
-        let span = read_up_to(file.as_ref(), start, memory(end - start)).map_err(Self::io("read", &path))?;
-        let span = Bytes::from(span);
+        let offsets = u64::from(first.offset)..following.last().unwrap_or(&first).end();
+        let span = pattern.read(file.as_ref(), offsets).map_err(Self::io("read", &path))?;
         let checked = |at: &BodyPosition| {
-            part_of(&span, start, u64::from(at.offset)..at.end()).filter(|body| at.matches(group, body))
+            span.part(u64::from(at.offset)..at.end()).filter(|body| at.matches(group, body))
         };
         let body =
             checked(&first).ok_or(BodyError::Corrupt { path, what: "a body does not match its checksum" })?;
@@ -619,7 +627,8 @@ impl Inner {
 
     /// Reads one body, past the cache: no client waits for it or its neighbours.
     fn read_to_merge(&self, group: Group, position: BodyPosition) -> Result<(Index, Bytes), BodyError> {
-        let read = || self.read_run(group, position, &[]).map(|(body, _)| (position.index, body));
+        let read =
+            || self.read_run(group, position, &[], Pattern::Single).map(|(body, _)| (position.index, body));
         let restore = |body: &[u8]| self.restore(group, position.index, body);
         match read() {
             Err(BodyError::Corrupt { .. })

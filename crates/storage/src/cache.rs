@@ -5,12 +5,10 @@
 //! Limits: the bytes given to `new`, CACHE_ENTRY_OVERHEAD_BYTES. See: docs/decisions/0075-entries-leave-memory.md.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::Range;
 
 use bytes::Bytes;
 
 use crate::Term;
-use crate::field::memory;
 use crate::limits::CACHE_ENTRY_OVERHEAD_BYTES;
 
 /// A place on disk.
@@ -75,36 +73,6 @@ impl Cache {
     /// Bytes held.
     pub fn bytes(&self) -> u64 {
         self.bytes
-    }
-}
-
-/// The bytes at these offsets of a file, in a `span` that was read from `start`; `None` if it lacks some.
-///
-/// A part is a copy. A slice would keep the whole span in memory, uncounted, for as long as the cache or a delivery holds it.
-pub fn part_of(span: &Bytes, start: u64, offsets: Range<u64>) -> Option<Bytes> {
-    let part =
-        span.get(memory(offsets.start.checked_sub(start)?)..memory(offsets.end.checked_sub(start)?))?;
-    Some(if part.len() == span.len() { span.clone() } else { Bytes::copy_from_slice(part) })
-}
-
-/// Tells a drain of a backlog from single reads, per group.
-#[derive(Default)]
-pub struct DrainDetector {
-    last_missed: BTreeMap<crate::Group, crate::Index>,
-}
-
-/// A miss this little further on than the one before belongs to a drain.
-const DRAIN_GAP_MAX: u64 = 4096;
-
-/// Bytes read for a miss that belongs to no drain: one page of neighbours costs nothing.
-const SINGLE_READ_BYTES: u64 = 4096;
-
-impl DrainDetector {
-    /// Bytes worth reading for a miss of `index`.
-    pub fn read_bytes(&mut self, group: crate::Group, index: crate::Index) -> u64 {
-        let last = self.last_missed.insert(group, index);
-        let drain = last.is_some_and(|last| index > last && index - last <= DRAIN_GAP_MAX);
-        if drain { crate::limits::READ_AHEAD_BYTES } else { SINGLE_READ_BYTES }
     }
 }
 

@@ -45,8 +45,8 @@ pub trait Disk: Send + Sync + 'static {
     /// from a cache that a failed sync has made a liar.
     fn open(&self, path: &str) -> io::Result<Arc<dyn DiskFile>>;
 
-    /// Opens a file whose content does not matter. It stays cached, so writes need no new pages.
-    fn open_to_overwrite(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
+    /// Opens a file and leaves it cached, for whoever need not know what the device has: reads need no device, and writes no new pages.
+    fn open_cached(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
         self.open(path)
     }
 
@@ -84,6 +84,9 @@ pub trait Lock: Send + Sync {
 pub trait DiskFile: Send + Sync {
     /// Reads up to `buffer.len()` bytes; fewer only at the end of the file.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize>;
+
+    /// Advises that these bytes will soon be read. It waits for nothing, and may be ignored.
+    fn will_need(&self, _offset: u64, _length: u64) {}
 
     /// Writes all of `bytes`, growing the file if needed.
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;

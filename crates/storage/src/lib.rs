@@ -13,6 +13,7 @@ mod field;
 mod index;
 mod payload;
 mod random;
+mod read_ahead;
 mod reader;
 mod record;
 mod recovery;

@@ -44,6 +44,15 @@ pub const CACHE_ENTRY_OVERHEAD_BYTES: u64 = 160;
 /// miss once per chunk.
 pub const READ_AHEAD_BYTES: u64 = 256 << 10;
 
+/// The same for a miss that belongs to no drain: one page of neighbours costs little.
+pub const SINGLE_READ_BYTES: u64 = 4096;
+
+/// Entries that a drain may pass over. Checking and caching so many takes about as long as a read of its own.
+pub const DRAIN_GAP_MAX: u64 = 8;
+
+/// Entries that a reader may pass over, and still have the kernel read ahead for it.
+pub const STRIDE_GAP_MAX: u64 = 4096;
+
 /// Cache of a reader that carries entries out of a segment: one read ahead, also of the smallest entries.
 pub const ONE_PASS_CACHE_BYTES: u64 = 4 * READ_AHEAD_BYTES;
 

@@ -570,7 +570,7 @@ pub(crate) fn begin_segment(
 ) -> io::Result<Arc<dyn DiskFile>> {
     let spare_path = format!("{directory}/{}", spare_name(spare));
     let path = format!("{directory}/{}", segment_name(header.number));
-    let file = disk.open_to_overwrite(&spare_path)?;
+    let file = disk.open_cached(&spare_path)?;
     file.write_at(0, &header.encode())?;
     file.sync_data()?;
     disk.rename(&spare_path, &path)?;

@@ -15,13 +15,14 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
 use crate::bodies::{Bodies, BodyError};
-use crate::cache::{Cache, Cached, DrainDetector, Place, part_of};
+use crate::cache::{Cache, Cached, Place};
 use crate::copy::Copies;
-use crate::disk::{DiskFile, read_up_to};
+use crate::disk::DiskFile;
 use crate::field::memory;
 use crate::index::{LogIndex, Position};
 use crate::limits::{MENDED_AT_ONCE, ONE_PASS_CACHE_BYTES};
 use crate::payload::{Offer, Payload, PayloadSource, Sources};
+use crate::read_ahead::LastReads;
 use crate::record::{Header, Kind, SegmentHeader, split_payload, verify};
 use crate::recovery::LostEntry;
 use crate::segment::segment_name;
@@ -106,12 +107,12 @@ pub struct Shared {
 /// What readers remember of their reads.
 pub struct Recent {
     cache: Arc<Mutex<Cache>>,
-    drains: Mutex<DrainDetector>,
+    reads: Mutex<LastReads>,
 }
 
 impl Recent {
     pub fn new(cache: Arc<Mutex<Cache>>) -> Arc<Self> {
-        Arc::new(Self { cache, drains: Mutex::default() })
+        Arc::new(Self { cache, reads: Mutex::default() })
     }
 }
 
@@ -380,16 +381,20 @@ impl LogReader {
         located: &Located,
     ) -> Result<Option<Cached>, ReadError> {
         let (first, seed) = (located.position, located.header.seed());
-        let ahead = self.recent.drains.lock().read_bytes(group, index);
-        let run = self.shared.index.read().groups.get(&group).map(|group| group.run(index, first, ahead));
+        let pattern = self.recent.reads.lock().pattern(group, index);
+        let run =
+            self.shared.index.read().groups.get(&group).map(|group| group.run(index, first, pattern.bytes()));
         let Some(run) = run else { return Ok(None) };
-        let span = read_span(located.file.as_ref(), &run).map_err(|source| ReadError::Io {
+        self.recent.reads.lock().note(group, index, run.len());
+        // With the records of other groups between them: separate reads would each wait for the device.
+        let offsets = u64::from(first.offset)..run.last().unwrap_or(&first).end();
+        let span = pattern.read(located.file.as_ref(), offsets).map_err(|source| ReadError::Io {
             file: segment_name(first.segment),
             offset: u64::from(first.offset),
             source,
         })?;
         let check = |(position, index): (&Position, Index)| {
-            let record = part_of(&span, u64::from(first.offset), u64::from(position.offset)..position.end())?;
+            let record = span.part(u64::from(position.offset)..position.end())?;
             let header = verify(seed, &record)?;
             let is_wanted = matches!(header.kind, Kind::Entry | Kind::EntryCopy)
                 && (header.group, header.index) == (group, index);
@@ -407,14 +412,6 @@ impl LogReader {
         }
         Ok(Some(found))
     }
-}
-
-/// The records at these ascending places, as far as the file has them, and those of other groups between them. A scrub empties
-/// the page cache, so separate reads would each wait for the device.
-fn read_span(file: &dyn DiskFile, run: &[Position]) -> io::Result<Bytes> {
-    let (Some(first), Some(last)) = (run.first(), run.last()) else { return Ok(Bytes::new()) };
-    let start = u64::from(first.offset);
-    Ok(read_up_to(file, start, memory(last.end() - start))?.into())
 }
 
 fn entry_of(index: Index, cached: Cached) -> EntryRecord {

@@ -5,6 +5,7 @@
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{self, IoSlice};
+use std::num::NonZeroU64;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -80,7 +81,7 @@ impl Disk for OsDisk {
         Ok(Arc::new(OsFile(file)))
     }
 
-    fn open_to_overwrite(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
+    fn open_cached(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
         Ok(Arc::new(OsFile(OpenOptions::new().read(true).write(true).open(self.path(path))?)))
     }
 
@@ -174,6 +175,10 @@ impl DiskFile for OsFile {
                 result => return result,
             }
         }
+    }
+
+    fn will_need(&self, offset: u64, length: u64) {
+        let _ = rustix::fs::fadvise(&self.0, offset, NonZeroU64::new(length), Advice::WillNeed);
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {

@@ -173,6 +173,41 @@ fn hundred_thousand_sessions_with_a_million_filters_get_their_messages() {
     }
 }
 
+/// The larger backlog outgrows both the cache and the log, so much of it is read from body files.
+#[test]
+#[ignore = "minutes long; see CONTRIBUTING.md"]
+fn devices_return_one_by_one_to_their_backlogs() {
+    const MESSAGES: usize = 400;
+    let payload = |round: usize| format!("{round:0200}").into_bytes();
+    for count in [1000, 10_000] {
+        let mut run = Run::start("backlogs", count);
+        let topics: Vec<String> = (0..count).map(|number| format!("plant/{number}/orders")).collect();
+        visit_sessions(&run.cluster, count, |number, raw, _| raw.subscribe(&topics[number]).unwrap());
+        run.time("queue", |cluster| {
+            for payload in (0..MESSAGES).map(payload) {
+                publish_packets(
+                    cluster,
+                    &topics,
+                    |topic, id| publish_bytes(topic, &payload, false, Some(id)),
+                    0,
+                );
+            }
+        });
+        run.weigh("filled");
+        run.time("a tenth return", |cluster| {
+            for (number, topic) in topics.iter().enumerate().step_by(10) {
+                let (mut raw, _) = connect(cluster, number, &Connect::durable(&format!("pump-{number}")));
+                for round in 0..MESSAGES {
+                    let message = raw.receive().unwrap();
+                    assert_eq!((&message.topic, message.payload), (topic, payload(round)));
+                }
+                raw.disconnect().unwrap();
+            }
+        });
+        run.end();
+    }
+}
+
 #[test]
 #[ignore = "minutes long; see CONTRIBUTING.md"]
 fn million_retained_topics_are_all_given_to_one_filter() {

@@ -128,3 +128,18 @@ fn merging_body_files_leaves_the_cache_alone() {
         assert_eq!(log.reader().body(1, index).unwrap(), (index % 10 != 0).then(|| body(1, index, 1)));
     }
 }
+
+#[test]
+fn reader_of_one_entry_in_many_checks_only_their_neighbours() {
+    const ALL: Index = 1500;
+    let options = LogOptions { segment_bytes: 2 << 20, cache_bytes: 4 << 20, ..options() };
+    let (mut in_segment, _) = Log::open(Arc::new(MemoryDisk::new()), options).unwrap();
+    append_entries(&mut in_segment, 1, 1, ALL);
+    for log in [in_segment, with_body_files(1, ALL).1] {
+        let reader = log.reader();
+        for index in (1..=ALL).step_by(100) {
+            assert_eq!(reader.body(1, index).unwrap(), Some(body(1, index, 1)));
+        }
+        assert!(reader.cache_bytes() < cost_up_to(ALL) / 10, "{} bytes", reader.cache_bytes());
+    }
+}

@@ -1,0 +1,107 @@
+//! How much is read for an entry or a body that the cache lacks.
+//!
+//! Owns: telling a drain from a session that takes one entry in many, and both from single reads. Does not: cache, or check.
+//! Limits: READ_AHEAD_BYTES, DRAIN_GAP_MAX, STRIDE_GAP_MAX. See: docs/decisions/0104-reading-ahead-follows-the-reader.md.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use crate::Group;
+use crate::disk::{DiskFile, read_up_to};
+use crate::field::memory;
+use crate::limits::{DRAIN_GAP_MAX, READ_AHEAD_BYTES, SINGLE_READ_BYTES, STRIDE_GAP_MAX};
+
+/// How a read lies to the one before it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Pattern {
+    /// It continues there: most of what follows will be wanted.
+    Drain,
+    /// It is further on. Little of what follows will be wanted, but a device is asked best for much at once.
+    Stride,
+    /// It is elsewhere.
+    Single,
+}
+
+impl Pattern {
+    /// Bytes that are worth checking and caching.
+    pub fn bytes(self) -> u64 {
+        match self {
+            Self::Drain => READ_AHEAD_BYTES,
+            Self::Stride | Self::Single => SINGLE_READ_BYTES,
+        }
+    }
+
+    /// Reads these offsets, as far as the file has them.
+    pub fn read(self, file: &dyn DiskFile, offsets: Range<u64>) -> io::Result<Span> {
+        let Range { start, end } = offsets;
+        if self == Self::Stride {
+            file.will_need(start, READ_AHEAD_BYTES);
+        }
+        Ok(Span { start, bytes: read_up_to(file, start, memory(end - start))?.into() })
+    }
+}
+
+/// The last read of each group. Its entries, or its bodies, are numbered in their order.
+#[derive(Default)]
+pub struct LastReads(BTreeMap<Group, Range<u64>>);
+
+impl LastReads {
+    /// The pattern of a read that begins at `first`.
+    pub fn pattern(&self, group: Group, first: u64) -> Pattern {
+        let earlier = self.0.get(&group).filter(|last| last.start < first);
+        match earlier.map(|last| first.saturating_sub(last.end)) {
+            Some(..=DRAIN_GAP_MAX) => Pattern::Drain,
+            Some(gap) if gap <= STRIDE_GAP_MAX => Pattern::Stride,
+            _ => Pattern::Single,
+        }
+    }
+
+    /// Notes a read of `count` entries or bodies.
+    pub fn note(&mut self, group: Group, first: u64, count: usize) {
+        self.0.insert(group, first..first + count as u64);
+    }
+}
+
+/// Bytes of a file that were read together.
+pub struct Span {
+    start: u64,
+    bytes: Bytes,
+}
+
+impl Span {
+    /// The bytes at these offsets of the file; `None` if some were not read.
+    ///
+    /// A part is a copy. A slice would keep the whole span in memory, uncounted, for as long as the cache or a delivery holds it.
+    pub fn part(&self, offsets: Range<u64>) -> Option<Bytes> {
+        let place = |offset: u64| offset.checked_sub(self.start).map(memory);
+        let part = self.bytes.get(place(offsets.start)?..place(offsets.end)?)?;
+        Some(if part.len() == self.bytes.len() { self.bytes.clone() } else { Bytes::copy_from_slice(part) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pattern_depends_on_the_gap_after_the_last_read_of_the_group() {
+        let mut reads = LastReads::default();
+        reads.note(1, 100, 900);
+        for (group, first, pattern) in [
+            (1, 99, Pattern::Single),
+            (1, 100, Pattern::Single),
+            // The cache has dropped it again.
+            (1, 101, Pattern::Drain),
+            (1, 1000 + DRAIN_GAP_MAX, Pattern::Drain),
+            (1, 1001 + DRAIN_GAP_MAX, Pattern::Stride),
+            (1, 1000 + STRIDE_GAP_MAX, Pattern::Stride),
+            (1, 1001 + STRIDE_GAP_MAX, Pattern::Single),
+            (2, 1000, Pattern::Single),
+        ] {
+            assert_eq!(reads.pattern(group, first), pattern, "{first} of group {group}");
+        }
+    }
+}
