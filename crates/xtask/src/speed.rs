@@ -53,7 +53,7 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<()> {
             let outcome = Outcome::of(figure, &results)?;
             println!("| `{}` {outcome}", workload.name);
             if outcome.reached() == Reached::Neither {
-                missed.push(figure.name);
+                missed.push(format!("{} ({})", figure.name, workload.name));
             }
         }
     }

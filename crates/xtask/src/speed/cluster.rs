@@ -1,6 +1,6 @@
 //! A fresh cluster of one build, and one load on it.
 //!
-//! Invariants: its nodes end with it. Limits: Linux, whose `/proc` has their CPU time.
+//! Invariants: its nodes end with it. Limits: Linux, whose `/proc` has their CPU time and memory.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
@@ -50,8 +50,18 @@ impl Cluster {
         Ok(Cluster { brokers: of_nodes("mqtt"), pids: of_nodes("pid"), _dev: dev })
     }
 
-    /// The result of a load, whose clients are this program.
+    /// The result of a load, whose clients are this program, and the memory of the largest node after it.
     pub fn measure(&self, load: &Load, clients: &Path) -> Result<Value> {
+        let mut result = self.run(load, clients)?;
+        let fields = result.as_object_mut().context("read the result as an object")?;
+        for (field, line) in [("resident_bytes", "VmRSS:"), ("peak_bytes", "VmHWM:")] {
+            fields
+                .insert(field.to_owned(), json!(self.pids.iter().filter_map(|pid| memory(pid, line)).max()));
+        }
+        Ok(result)
+    }
+
+    fn run(&self, load: &Load, clients: &Path) -> Result<Value> {
         let command = |name: &str, nodes: usize| {
             let brokers = self.brokers.get(..nodes).unwrap_or_default().join(",");
             let mut command = Command::new(clients);
@@ -104,6 +114,13 @@ impl Cluster {
             Ok(result)
         })
     }
+}
+
+/// Bytes in a line of a process's status. A node that was killed has none.
+fn memory(pid: &str, name: &str) -> Option<u64> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    let line = status.lines().find_map(|line| line.strip_prefix(name))?;
+    Some(line.split_whitespace().next()?.parse::<u64>().ok()? * 1024)
 }
 
 fn result_of(command: &mut Command) -> Result<Value> {
