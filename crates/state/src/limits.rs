@@ -12,6 +12,9 @@ pub const QUEUE_CHUNK_MESSAGES: usize = 31;
 /// Sessions per allocation.
 pub const SESSIONS_PER_PAGE: usize = 128;
 
+/// Nodes of a topic trie per allocation. A trie that grows moves no more than these at once.
+pub const TRIE_NODES_PER_PAGE: usize = 4096;
+
 /// Live messages that a session defers behind retained ones. With one more, all of them enter the queue. They are part of one
 /// checkpoint record: 460 kB at most.
 pub const DEFERRED_MESSAGES_MAX: u64 = 20_000;

@@ -3,7 +3,7 @@
 //! Invariants: all pages but the last are full, so growth moves one page at most. One array would copy a million values in one turn.
 //! No place has the number `u32::MAX`.
 
-const PAGE: usize = 4096;
+use crate::limits::TRIE_NODES_PER_PAGE as PAGE;
 
 #[derive(Clone, Debug)]
 pub(super) struct Slab<T> {
