@@ -150,6 +150,24 @@ fn match_topic_of_random_filters_agrees_with_the_naive_rule() {
 }
 
 #[test]
+fn levels_with_the_same_hash_stay_apart() {
+    let mut trie = TopicTrie::new();
+    // Hashes have 32 bits, so two of about 80,000 levels share one, whatever the seed.
+    let mut seen = std::collections::BTreeMap::new();
+    let (first, second) = (0_u64..)
+        .find_map(|number| Some((seen.insert(trie.hash(number.to_string().as_bytes()), number)?, number)))
+        .map(|(first, second)| (first.to_string(), second.to_string()))
+        .unwrap();
+    trie.insert("sibling", 0);
+    trie.insert(&first, 1);
+    assert_eq!(matched(&trie, &second), []);
+    assert_eq!(trie.insert(&second, 2), None);
+    assert_eq!((matched(&trie, &first), matched(&trie, &second)), (vec![1], vec![2]));
+    assert_eq!(trie.remove(&second), Some(2));
+    assert_eq!((matched(&trie, &first), matched(&trie, &second)), (vec![1], vec![]));
+}
+
+#[test]
 fn node_stays_small() {
     assert_eq!(size_of::<Option<Node>>(), 48);
 }
