@@ -45,7 +45,7 @@ impl Nemesis for LittleMemory {
     }
 
     fn what(&self) -> &'static str {
-        "a node's memory, including page cache, is limited to its resident size plus 64 MiB"
+        "a node's memory, including page cache, is limited to its resident size plus 64 MiB, or 160 MiB if that is more"
     }
 
     fn lacking(&self) -> Option<String> {
@@ -81,8 +81,14 @@ impl Nemesis for LittleMemory {
         let group = self.group.as_ref().context("a group")?;
         let reached =
             || group.read("memory.failcnt").ok()?.trim().parse().ok().filter(|count: &u64| *count > 0);
-        let reached = wait_at_most(REACHED_MAX, "the limit of memory to be reached", reached)?;
+        let reached = wait_at_most(REACHED_MAX, "the limit of memory to be reached", reached);
         let written = self.bulk.take().map_or(0, |bulk| bulk.written_bytes());
+        let reached = reached.with_context(|| {
+            let (written, limit) = (written >> 20, self.limit >> 20);
+            format!(
+                "{written} MiB of bulk did not fill {limit} MiB; if that is little, run on an idle machine"
+            )
+        })?;
         let killed = group.number("memory.oom_control", "oom_kill")?;
         ensure!(killed == 0, "the system killed the node at {} MiB", self.limit >> 20);
         Ok(format!(
