@@ -84,7 +84,53 @@ impl Span {
 
 #[cfg(test)]
 mod tests {
+    use parking_lot::Mutex;
+
     use super::*;
+
+    /// Endless zeros, and the offsets and lengths that were said to be needed.
+    #[derive(Default)]
+    struct Advised(Mutex<Vec<(u64, u64)>>);
+
+    impl DiskFile for Advised {
+        fn read_at(&self, _offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
+            Ok(buffer.len())
+        }
+
+        fn will_need(&self, offset: u64, length: u64) {
+            self.0.lock().push((offset, length));
+        }
+
+        fn write_at(&self, _offset: u64, _bytes: &[u8]) -> io::Result<()> {
+            unreachable!("a read writes nothing")
+        }
+
+        fn sync_data(&self) -> io::Result<()> {
+            unreachable!("a read writes nothing")
+        }
+
+        fn len(&self) -> io::Result<u64> {
+            Ok(u64::MAX)
+        }
+
+        fn truncate(&self, _length: u64) -> io::Result<()> {
+            unreachable!("a read writes nothing")
+        }
+    }
+
+    #[test]
+    fn stride_alone_asks_the_device_for_more_than_it_reads() {
+        for (pattern, read, advice) in [
+            (Pattern::Drain, READ_AHEAD_BYTES, None),
+            (Pattern::Stride, SINGLE_READ_BYTES, Some((500, READ_AHEAD_BYTES))),
+            (Pattern::Single, SINGLE_READ_BYTES, None),
+        ] {
+            let file = Advised::default();
+            let span = pattern.read(&file, 500..500 + pattern.bytes()).unwrap();
+            assert_eq!(span.bytes.len() as u64, read, "{pattern:?}");
+            assert_eq!(*file.0.lock(), advice.as_slice(), "{pattern:?}");
+        }
+    }
 
     #[test]
     fn pattern_depends_on_the_gap_after_the_last_read_of_the_group() {
