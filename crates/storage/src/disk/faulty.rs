@@ -16,6 +16,8 @@ use crate::random::Random;
 pub enum Operation {
     /// Creating a file.
     Create,
+    /// Opening a file so that its reads come from the device.
+    Open,
     /// Reading from a file.
     Read,
     /// Writing to a file.
@@ -186,7 +188,11 @@ impl Faults {
             Operation::Create if self.random.one_in(rates.create_no_space_one_in) => {
                 return Some(FaultKind::NoSpace);
             }
-            Operation::Create | Operation::Rename | Operation::Unlink | Operation::SyncDirectory => 0,
+            Operation::Create
+            | Operation::Open
+            | Operation::Rename
+            | Operation::Unlink
+            | Operation::SyncDirectory => 0,
         };
         self.random.one_in(one_in).then_some(FaultKind::InputOutput)
     }
@@ -200,7 +206,13 @@ impl Disk for FaultyDisk {
     }
 
     fn open(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
+        self.check(Operation::Open, path)?;
         let inner = self.inner.open(path)?;
+        Ok(Arc::new(FaultyFile { inner, disk: self.clone(), path: path.to_string() }))
+    }
+
+    fn open_cached(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
+        let inner = self.inner.open_cached(path)?;
         Ok(Arc::new(FaultyFile { inner, disk: self.clone(), path: path.to_string() }))
     }
 

@@ -12,6 +12,7 @@ use crate::random::Random;
 use crate::recovery::Corruption;
 
 mod damage;
+mod page_cache;
 mod read_ahead;
 
 fn options() -> LogOptions {
