@@ -396,6 +396,9 @@ pub const SITE_LEADER_SILENCE: Duration = Duration::from_millis(500);
 /// How often each node tells each node of the other site how far its groups are.
 pub const SITE_REPORT_EVERY: Duration = Duration::from_millis(100);
 
+/// For so long an answer to a standby's report stands in for those reports: one period, and a tick for the next report to be late.
+pub const SITE_ANSWER_KEPT: Duration = SITE_REPORT_EVERY.saturating_add(TICK);
+
 /// After so long without a report the other site counts as unreachable, and after so long without the site's lease a node sends
 /// its clients away. It is longer than an election.
 pub const SITE_SILENCE: Duration = Duration::from_secs(2);

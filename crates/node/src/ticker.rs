@@ -40,6 +40,12 @@ impl Ticker {
     }
 }
 
+/// Whether work that is due at this time belongs to the tick at `now`: no later tick is nearer. Each tick is a little late, so a period
+/// that began in one would otherwise often last a tick longer.
+pub(crate) fn is_tick_for(due: Duration, now: Duration) -> bool {
+    now + TICK / 2 >= due
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

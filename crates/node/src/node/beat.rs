@@ -13,6 +13,7 @@ use crate::consensus::group::{Group, Heartbeat};
 use crate::event::Event;
 use crate::limits::{BEAT, LEASE, REST_AFTER, REST_REVIEW_EVERY, REST_SLACK, TICK, VACANT_BEAT};
 use crate::stream::NodeStream;
+use crate::ticker::is_tick_for;
 
 #[derive(Debug)]
 pub(super) struct Beat {
@@ -32,7 +33,7 @@ impl Beat {
 
     /// The heartbeats of a tick. They go by the time, because the ticks of a node at rest come together.
     pub(super) fn tick(&mut self, period: Duration, now: Duration) -> Heartbeat {
-        if now + TICK / 2 < self.at + period {
+        if !is_tick_for(self.at + period, now) {
             return Heartbeat::None;
         }
         // After a longer pause, quiet partitions cannot wait for the next beat.

@@ -28,9 +28,10 @@ pub use wish::Wish;
 
 use super::Node;
 use crate::action::Action;
-use crate::limits::{SITE_REPORT_EVERY, SITE_SILENCE};
+use crate::limits::{SITE_ANSWER_KEPT, SITE_REPORT_EVERY, SITE_SILENCE};
 use crate::peer::PeerMessage;
 use crate::site::{Report, SiteMessage, SitePeer, Word, millis};
+use crate::ticker::is_tick_for;
 
 /// All that a node keeps about sites. It is empty and costs nothing in a cluster that is none.
 #[derive(Default)]
@@ -160,9 +161,15 @@ impl Node {
         self.steer(now);
         self.tick_following(now);
         self.tick_pieces(now);
-        if now.saturating_sub(self.site.reported_at) >= SITE_REPORT_EVERY {
+        if is_tick_for(self.site.reported_at + SITE_REPORT_EVERY, now) {
             self.site.reported_at = now;
-            self.report(now);
+            let links = self.site.links.iter().filter(|(peer, _)| **peer != SitePeer::Arbiter);
+            let unanswered = links.filter(|(_, heard)| {
+                !heard
+                    .as_ref()
+                    .is_some_and(|(theirs, at)| self.answers(theirs) && now < *at + SITE_ANSWER_KEPT)
+            });
+            self.report(&unanswered.map(|(peer, _)| *peer).collect::<Vec<_>>(), now);
             self.leads.clone().into_iter().for_each(|group| self.tell_marks(group));
         }
     }
@@ -206,7 +213,13 @@ impl Node {
         reports.flat_map(|report| report.listeners.iter().cloned()).collect()
     }
 
-    fn report(&mut self, now: Duration) {
+    /// Whether a report is answered at once. A standby counts its lag from the report that the answer echoes, so any wait would add to it.
+    /// An answer has no lag, and is therefore never answered.
+    fn answers(&self, theirs: &Report) -> bool {
+        theirs.lag_ms.is_some() && self.own_lag().is_none()
+    }
+
+    fn report(&mut self, to: &[SitePeer], now: Duration) {
         let (Some(config), Some(control)) = (&self.config.site, self.control()) else { return };
         // A leader that is cut off from its quorum knows nothing new.
         let led =
@@ -232,7 +245,7 @@ impl Node {
             listeners: self.config.listeners.clone(),
             groups,
         };
-        for (peer, heard) in self.site.links.iter().filter(|(peer, _)| **peer != SitePeer::Arbiter) {
+        for (peer, heard) in self.site.links.iter().filter(|(peer, _)| to.contains(peer)) {
             let echo_ms = heard.as_ref().map(|(theirs, _)| theirs.at_ms);
             let message = SiteMessage::Report(Box::new(Report { echo_ms, ..report.clone() }));
             self.actions.push_back(Action::SendSite(*peer, message));
@@ -242,6 +255,9 @@ impl Node {
     fn reported(&mut self, from: SitePeer, report: Box<Report>) {
         let (SitePeer::Node(id, _), Some(link)) = (from, self.site.links.get_mut(&from)) else { return };
         *link = Some((report.clone(), self.now));
+        if self.answers(&report) {
+            self.report(&[from], self.now);
+        }
         if self.misfit(id, &report).is_some() {
             if let Some((theirs, _)) = report.standing.as_ref().filter(|_| self.partner() == Some(id)) {
                 self.note_given_up(theirs);

@@ -20,6 +20,7 @@ use crate::consensus::log::StoredEntry;
 use crate::edge::{ClientEvent, ClientRequest, ConnectRequest, PublishOutcome};
 use crate::lease_requests::LeaseRequests;
 use crate::routing::Routing;
+use crate::site::SiteMessage;
 
 mod catch_up;
 mod checkpoints;
@@ -47,6 +48,7 @@ mod retained_flush;
 mod route_sweep;
 mod send_windows;
 mod shares;
+mod site_reports;
 mod summary_routes;
 mod takeover;
 mod times;
@@ -144,6 +146,8 @@ struct World {
     handed_over: Vec<Bytes>,
     /// Questions for hand-overs that wait for the test; `None` while all are answered at once.
     followed: Option<Vec<(NodeId, u64)>>,
+    /// What was sent to another site.
+    site_messages: Vec<SiteMessage>,
 }
 
 type Records = BTreeMap<Vec<u8>, Vec<u8>>;
@@ -256,6 +260,7 @@ impl World {
             slow: BTreeMap::new(),
             handed_over: Vec::new(),
             followed: None,
+            site_messages: Vec::new(),
             elsewhere: BTreeMap::new(),
         };
         for record in &records {
@@ -351,6 +356,7 @@ impl World {
                     self.operated.push(outcome);
                 }
                 Action::Elsewhere(elsewhere) => drop(self.elsewhere.insert(id, elsewhere)),
+                Action::SendSite(_, message) => self.site_messages.push(message),
                 Action::Duty(duty) => self.duties.push((id, duty)),
                 Action::Note(Note::Leading { group, handed_over, .. }) => self.led.push((group, handed_over)),
                 Action::Note(Note::NodeUp(node, incarnation)) => self.up.push((id, node, incarnation)),

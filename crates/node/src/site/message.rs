@@ -12,7 +12,7 @@ use quorate_state::{FillId, GroupId, Incarnation, LogIndex, SiteId, SiteTerm, St
 /// A message on a link that leaves the site.
 #[derive(Clone, PartialEq, Debug)]
 pub enum SiteMessage {
-    /// Each node to each node of the other site, every `SITE_REPORT_EVERY`.
+    /// Each node to each node of the other site, every `SITE_REPORT_EVERY`, or in answer to a standby's.
     Report(Box<Report>),
     /// A standby's leader wants the entries that follow its state, from now on.
     Fetch {

@@ -18,6 +18,7 @@ use super::Node;
 use crate::consensus::group::Group;
 use crate::limits::{LEASE_REQUESTS_MAX, SITE_ASK_AGAIN, SITE_LEADER_SILENCE, SITE_LEASE, SITE_LEASE_RENEW};
 use crate::site::{Answer, Ask, SiteMessage, SitePeer, Want, Word, millis};
+use crate::ticker::is_tick_for;
 
 #[derive(Default)]
 pub(super) struct SiteLease {
@@ -112,7 +113,7 @@ impl Node {
         };
         let is_urgent = want != Want::Nothing && self.site.lease.left(term, now).is_none();
         let every = if is_urgent { SITE_ASK_AGAIN } else { SITE_LEASE_RENEW };
-        if self.site.lease.asked_at.is_some_and(|at| now.saturating_sub(at) < every) {
+        if self.site.lease.asked_at.is_some_and(|at| !is_tick_for(at + every, now)) {
             return;
         }
         let partner = self.partner().filter(|_| leads);
