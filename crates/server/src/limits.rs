@@ -785,6 +785,9 @@ pub const FLOW_TROUBLE_KEPT: Duration = Duration::from_secs(60);
 /// Pause before a flow's worker is started again, so that one that fails at once does not spin.
 pub const FLOW_RESTART_PAUSE: Duration = Duration::from_secs(1);
 
+/// A worker's crash is followed by that pause only if the last one was less than this ago.
+pub const FLOW_CRASH_KEPT: Duration = Duration::from_secs(10);
+
 /// Sessions of flows that one change waits for at a time: half of the answers that a node keeps open.
 pub const FLOWS_SETTLING_MAX: usize = 512;
 

@@ -3,15 +3,18 @@
 //! Owns: the children, and the Unix socket on which they connect. Does not: choose which node's child works a flow, except that
 //! MQTT bridges that meet each other go to the leader of control, because they count copies in one process.
 //! Invariants: a node without flows has neither; a child ends with its node, even after kill -9, because its standard input
-//! closes; a child's crash never touches the node. Limits: `FLOWS_MAX`, `BRIDGES_MAX`, `FLOW_RESTART_PAUSE`, `FLOW_LEADERLESS_KEPT`.
+//! closes; a child's crash never touches the node.
+//! Limits: `FLOWS_MAX`, `BRIDGES_MAX`, `FLOW_RESTART_PAUSE`, `FLOW_CRASH_KEPT`, `FLOW_LEADERLESS_KEPT`.
 //! See: docs/decisions/0058-flow-sessions.md.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::io;
+use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use std::sync::Arc;
+use std::time::Duration;
 
 use quorate_config::LogFormat;
 use quorate_flow::definition::mqtt::MqttBridge;
@@ -30,7 +33,7 @@ use crate::clients::listener::Listener;
 use crate::disk::data_dir::random;
 use crate::disk::founding::hex;
 use crate::inbox::question::{Question, ask_own};
-use crate::limits::{FLOW_LEADERLESS_KEPT, FLOW_RESTART_PAUSE, LOOK_EVERY};
+use crate::limits::{FLOW_CRASH_KEPT, FLOW_LEADERLESS_KEPT, FLOW_RESTART_PAUSE, LOOK_EVERY};
 use crate::process::logging::LogLevel;
 use crate::process::program;
 
@@ -61,6 +64,12 @@ struct Wanted {
     meeting: BTreeSet<String>,
     /// The dead letters of every bridge are read through the socket, whoever works it.
     needs_socket: bool,
+}
+
+/// When one job's worker is started again.
+#[derive(Default)]
+struct Restarts {
+    crashed_at: Option<Instant>,
 }
 
 impl FlowWorkers {
@@ -166,10 +175,11 @@ impl FlowWorkers {
             Job::Table(name) => name,
             Job::Bridges => "(bridges)",
         };
+        let mut restarts = Restarts::default();
         loop {
             let ended = self.start(&job, &socket, &mut listed).await;
-            sleep(FLOW_RESTART_PAUSE).await;
-            // Still here: neither the flow nor the node was about to end.
+            sleep(restarts.pause(ended.as_ref().ok().copied(), Instant::now())).await;
+            // Still here: it has crashed, or neither the flow nor the node was about to end.
             match ended {
                 Ok(status) => tracing::warn!(flow, %status, "a flow's worker has ended; starting another"),
                 Err(error) => tracing::error!(flow, %error, "cannot start a flow's worker; trying again"),
@@ -216,6 +226,17 @@ impl FlowWorkers {
     }
 }
 
+impl Restarts {
+    /// A worker that crashes is replaced at once. If it keeps crashing, the pause lets another node's worker take the session.
+    /// `status` is `None` if it did not start.
+    fn pause(&mut self, status: Option<ExitStatus>, now: Instant) -> Duration {
+        let has_crashed = status.is_some_and(|status| status.signal().is_some());
+        let is_first =
+            has_crashed && self.crashed_at.replace(now).is_none_or(|at| now >= at + FLOW_CRASH_KEPT);
+        if is_first { Duration::ZERO } else { FLOW_RESTART_PAUSE }
+    }
+}
+
 impl Wanted {
     fn of<'a>(flows: impl Iterator<Item = &'a Flow>) -> Wanted {
         let mut wanted = Wanted::default();
@@ -249,6 +270,33 @@ async fn list(stdin: &mut ChildStdin, listed: &mut watch::Receiver<String>) {
         let line = format!("{}\n", *listed.borrow_and_update());
         if stdin.write_all(line.as_bytes()).await.is_err() || listed.changed().await.is_err() {
             return;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_first_crash_in_a_while_is_followed_by_no_pause() {
+        let killed = Some(ExitStatus::from_raw(Signal::KILL.as_raw()));
+        let failed = Some(ExitStatus::from_raw(1 << 8));
+        let (mut restarts, mut now) = (Restarts::default(), Instant::now());
+        for (step, (after, status, pause)) in [
+            (Duration::ZERO, None, FLOW_RESTART_PAUSE),
+            (Duration::ZERO, Some(ExitStatus::default()), FLOW_RESTART_PAUSE),
+            (Duration::ZERO, failed, FLOW_RESTART_PAUSE),
+            (Duration::ZERO, killed, Duration::ZERO),
+            (FLOW_CRASH_KEPT / 2, killed, FLOW_RESTART_PAUSE),
+            (FLOW_CRASH_KEPT / 2, killed, FLOW_RESTART_PAUSE),
+            (FLOW_CRASH_KEPT, killed, Duration::ZERO),
+        ]
+        .into_iter()
+        .enumerate()
+        {
+            now += after;
+            assert_eq!(restarts.pause(status, now), pause, "step {step}");
         }
     }
 }
