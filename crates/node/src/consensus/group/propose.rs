@@ -37,9 +37,9 @@ impl Group {
 
     /// Whether replicated time has come to something that is to happen, and no entry that is underway brings it there.
     fn is_due(&self, now: Duration) -> bool {
-        let stamp = self.stamp(now);
-        self.machine.next_deadline().is_some_and(|deadline| deadline <= stamp)
-            && self.raw.raft.raft_log.last_index() == self.applied.index
+        // Each pass asks, and finding the deadline walks several trees.
+        self.raw.raft.raft_log.last_index() == self.applied.index
+            && self.machine.next_deadline().is_some_and(|deadline| deadline <= self.stamp(now))
             && !self.has_foreign_time()
     }
 
