@@ -7,11 +7,13 @@
 use core::time::Duration;
 
 use quorate_state::CONTROL;
+use raft::eraftpb::MessageType;
 
 use super::Node;
 use crate::consensus::group::{Group, Heartbeat};
 use crate::event::Event;
 use crate::limits::{BEAT, LEASE, REST_AFTER, REST_REVIEW_EVERY, REST_SLACK, TICK, VACANT_BEAT};
+use crate::peer::PeerMessage;
 use crate::stream::NodeStream;
 use crate::ticker::is_tick_for;
 
@@ -24,11 +26,13 @@ pub(super) struct Beat {
     stirred_at: Duration,
     /// When a tick last reviewed all groups.
     reviewed_at: Duration,
+    /// When control's heartbeat last came to this node at rest.
+    called_at: Option<Duration>,
 }
 
 impl Beat {
     pub(super) fn new(now: Duration) -> Beat {
-        Beat { at: now, was_full: true, stirred_at: now, reviewed_at: now }
+        Beat { at: now, was_full: true, stirred_at: now, reviewed_at: now, called_at: None }
     }
 
     /// The heartbeats of a tick. They go by the time, because the ticks of a node at rest come together.
@@ -38,15 +42,29 @@ impl Beat {
         }
         // After a longer pause, quiet partitions cannot wait for the next beat.
         let is_late = now > self.at + BEAT + TICK / 2;
-        (self.at, self.was_full) = (now, is_late || !self.was_full);
+        self.was_full = is_late || !self.was_full;
+        // A node that had to wake itself is out of step. Its next beat comes early, with control's next heartbeat.
+        let is_alone = now >= self.at + period + REST_SLACK;
+        self.at =
+            self.called_at.take().filter(|at| is_alone && !is_tick_for(*at + period, now)).unwrap_or(now);
         if self.was_full { Heartbeat::All } else { Heartbeat::UnlessQuiet }
     }
 
     /// A peer's message that is more than a heartbeat is answered at once, or leads to a write, which is an event of its own.
     pub(super) fn note(&mut self, event: &Event, now: Duration) {
-        if !matches!(event, Event::Tick | Event::WallClock(_) | Event::SpareMemory(_) | Event::Peer(..)) {
-            self.stir(now);
+        match event {
+            Event::Peer(_, PeerMessage::Raft(CONTROL, message))
+                if message.get_msg_type() == MessageType::MsgHeartbeat && self.is_at_rest(now) =>
+            {
+                self.called_at = Some(now);
+            }
+            Event::Tick | Event::WallClock(_) | Event::SpareMemory(_) | Event::Peer(..) => (),
+            _ => self.stir(now),
         }
+    }
+
+    fn is_at_rest(&self, now: Duration) -> bool {
+        now >= self.stirred_at + REST_AFTER
     }
 
     /// Ends the rest.
@@ -64,7 +82,7 @@ impl Node {
     }
 
     fn is_at_rest(&self) -> bool {
-        self.now >= self.beat.stirred_at + REST_AFTER
+        self.beat.is_at_rest(self.now)
     }
 
     /// From the last beat to the next. A node without connections leaves out the beats that skip quiet partitions.

@@ -15,7 +15,7 @@ struct Sleepers {
 
 impl Sleepers {
     /// Three nodes whose ticks are `apart`.
-    fn new(apart: Duration) -> Sleepers {
+    fn awake(apart: Duration) -> Sleepers {
         let mut world = World::new(3);
         world.until("ready", World::ready);
         let tickers = (1..=3_u32).map(|id| {
@@ -23,7 +23,12 @@ impl Sleepers {
             ticker.take_due(world.now + apart * id);
             (NodeId(id.into()), ticker)
         });
-        let mut sleepers = Sleepers { tickers: tickers.collect(), world, wakes: BTreeSet::new() };
+        Sleepers { tickers: tickers.collect(), world, wakes: BTreeSet::new() }
+    }
+
+    /// The same, long at rest.
+    fn new(apart: Duration) -> Sleepers {
+        let mut sleepers = Sleepers::awake(apart);
         sleepers.settle();
         sleepers
     }
@@ -99,6 +104,20 @@ fn idle_cluster_wakes_once_for_each_beat_and_half_as_often_without_clients() {
         }
         let seen = (sleepers.wakes.len(), sleepers.world.led.len());
         assert_eq!(seen, (wakes, elections), "clients on {occupied:?}, {apart} ms apart");
+    }
+}
+
+#[test]
+fn nodes_are_in_step_within_two_beats_of_coming_to_rest() {
+    for apart in (0..50).step_by(7) {
+        let mut sleepers = Sleepers::awake(MS * apart);
+        while sleepers.resting() < 3 {
+            sleepers.advance();
+        }
+        (0..450).for_each(|_| sleepers.advance());
+        sleepers.wakes.clear();
+        (0..1000).for_each(|_| sleepers.advance());
+        assert_eq!(sleepers.wakes.len(), 5, "{apart} ms apart");
     }
 }
 
