@@ -31,8 +31,9 @@ Shapes:
   subscribe         subscribe one client to --filters at once; --retained also waits for the retained messages
   retained          retain --messages (default 1000) on as many topics, then read them with one wildcard filter
 
-With --rate, a message sent more than 5 ms late is timed from when it was due, so a broker stall shows in every \
-message it delayed. Server figures cover the whole run, including setup and cleanup.
+With --rate, all publishers send at the same moments. A message sent more than 5 ms late is timed from when it was \
+due, so a broker stall shows in every message it delayed. Server figures cover the whole run, \
+including setup and cleanup.
 
 With --peer, each turn measures both brokers. The report has the medians of their figures and of each turn's ratio, and \
 from six turns on a confidence interval. The peer gets the same login and TLS settings.")]
