@@ -447,32 +447,38 @@ impl ConnectionTask {
         self.check_certificate();
         let (client, out) = (&mut self.client, self.out.get());
         self.shared.with_context(|context, now| client.handle_timeout(context, out, now));
-        // A new or lower quota counts the open connections, but closes none.
-        self.seat = self.connections_max().and_then(|_| self.seat_among(u64::MAX));
     }
 
-    /// The quota of connections that the client's roles set.
-    fn connections_max(&self) -> Option<u64> {
-        Some(self.client.rights()?.quota().connections?.get())
+    /// Keeps the connection in the count for its user's quota, from the moment that its request for a session is about to leave.
+    /// A seat taken any sooner would make the connection look like a takeover of itself, which every quota allows.
+    fn keep_seat(&mut self) {
+        let Some(max) = self.client.rights().and_then(|rights| rights.quota().connections) else {
+            self.seat = None;
+            return;
+        };
+        if self.seat.is_some() {
+            return;
+        }
+        if !self.identified {
+            if !self.out.get().requests.iter().any(|request| matches!(request, ClientRequest::Connect(_))) {
+                return;
+            }
+            self.seat = self.seat_among(max.get());
+            if self.seat.is_some() {
+                return;
+            }
+            let (client, out) = (&mut self.client, self.out.get());
+            self.shared.with_context(|context, now| client.exceeds_connections(context, out, now));
+        }
+        // Those that stay count beyond the quota: in `report`, and when the quota is newer than the connection.
+        if !self.client.is_closed() {
+            self.seat = self.seat_among(u64::MAX);
+        }
     }
 
     fn seat_among(&self, max: u64) -> Option<Box<Seat>> {
         let user = self.client.identity().and_then(Identity::principal);
         self.shared.access.logins.per_user.seat(user, self.client.client_id()?, max).map(Box::new)
-    }
-
-    /// Counts the connection against its user's quota, if its request for a session is about to leave.
-    fn take_seat(&mut self) {
-        let connects =
-            self.out.get().requests.iter().any(|request| matches!(request, ClientRequest::Connect(_)));
-        let Some(max) = self.connections_max().filter(|_| connects) else { return };
-        self.seat = self.seat_among(max);
-        if self.seat.is_none() {
-            let (client, out) = (&mut self.client, self.out.get());
-            self.shared.with_context(|context, now| client.exceeds_connections(context, out, now));
-            // In `report` it stays, and counts.
-            self.seat = if self.client.is_closed() { None } else { self.seat_among(u64::MAX) };
-        }
     }
 
     fn check_certificate(&mut self) {
@@ -730,12 +736,7 @@ impl ConnectionTask {
         if let Some(login) = self.out.get().login.take() {
             self.login.begin(*login, self.shared.clone());
         }
-        if !self.accepted {
-            self.take_seat();
-        } else if self.seat.is_none() && !self.client.is_closed() {
-            // A connection that answers under a new quota counts for it, even before `recheck` has its turn.
-            self.seat = self.connections_max().and_then(|_| self.seat_among(u64::MAX));
-        }
+        self.keep_seat();
         if let Transport::Pipe(pipe) = &self.transport
             && let Some(reason) = refusal_of(&self.client, self.out.get())
         {

@@ -138,6 +138,24 @@ fn quota_of_connections_counts_open_ones_and_allows_a_takeover() {
     wait_for("the seat to be free", || Raw::connect(serve.port, &client("b")).ok()).unwrap();
 }
 
+/// Each change makes every connection check its rights again, also one that has just logged in.
+#[test]
+fn quota_of_connections_holds_while_the_definitions_change() {
+    let serve = node("quota-changes", "enforce");
+    serve.apply(&[("role", "sensor", json!({ "connections_max": 1 }))]).unwrap();
+    let secret = serve.add_user("bob", &["sensor"]).unwrap();
+    let client = |client_id| Connect::transient(client_id).login("bob", &secret);
+    let _first = Raw::connect(serve.port, &client("a")).unwrap();
+    std::thread::scope(|scope| {
+        let logins = scope.spawn(|| (0..1_000).all(|_| Raw::is_turned_away(serve.port, &client("b"))));
+        for number in (0..u32::MAX).take_while(|_| !logins.is_finished()) {
+            serve.add_role("other", &[&format!("allow publish other/{number}")]).unwrap();
+        }
+        assert!(logins.join().unwrap(), "a second client was not turned away");
+    });
+    assert!(refusals(&serve)[0].starts_with("bob connect  true "));
+}
+
 #[test]
 fn report_refuses_nothing_and_lists_and_logs_what_enforce_would_refuse() {
     let serve = node("report", "report");
