@@ -541,10 +541,7 @@ impl Node {
 
     /// Body of a message.
     fn body(&self, group: GroupId, message: MessageRef) -> Option<Bytes> {
-        let data = self.groups.get(&group)?.body(message.index)?;
-        let start = usize::try_from(message.offset).ok()?;
-        let end = start.checked_add(usize::try_from(message.bytes).ok()?)?;
-        (end <= data.len()).then(|| data.slice(start..end))
+        self.groups.get(&group)?.message(message)
     }
 }
 

@@ -10,6 +10,7 @@ mod format;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -19,7 +20,7 @@ use self::format::{
     BODY_HEADER_BYTES, BODY_ROW_BYTES, BodyPosition, decode_header, decode_row, decode_table, encode_table,
     other_version, table_end,
 };
-use crate::cache::{Cache, Cached, Place};
+use crate::cache::{Cache, Cached, Part, Place};
 use crate::copy::Copies;
 use crate::disk::{Disk, DiskFile, is_no_space, read_up_to};
 use crate::field::{length_u32, u32_at, u64_at};
@@ -223,6 +224,22 @@ impl Bodies {
         }
     }
 
+    /// A part of a body, if that takes no read of the whole, and nothing fails.
+    pub(crate) fn part_alone(&self, group: Group, index: Index, part: &Range<usize>) -> Option<Bytes> {
+        // An empty body would find what the cache has of its successor.
+        let (number, position) =
+            self.inner.state.read().find(group, index).filter(|(_, body)| body.bytes > 0)?;
+        let found = self.inner.cache.lock().part(Place::Body(position.file, position.offset), part)?;
+        match found {
+            Part::Cached(part) => Some(part),
+            Part::Stored(blocks) => {
+                let pattern = self.inner.reads.lock().note_one(group, number);
+                let file = self.inner.handle(group, position.file).ok()?;
+                blocks.read(file.as_ref(), u64::from(position.offset), part, pattern)
+            }
+        }
+    }
+
     /// Writes a body again that its file no longer has as it was, and makes it durable. False if this is not the body that was
     /// written; nothing has changed then. Nothing is to be done where the file was merged away meanwhile.
     pub fn restore(&self, group: Group, index: Index, body: &[u8]) -> Result<bool, BodyError> {
@@ -377,9 +394,14 @@ impl Bodies {
 
 impl State {
     fn position(&self, group: Group, index: Index) -> Option<BodyPosition> {
+        self.find(group, index).map(|(_, position)| position)
+    }
+
+    /// A body, and how many of the group lie up to it.
+    fn find(&self, group: Group, index: Index) -> Option<(u64, BodyPosition)> {
         let bodies = self.groups.get(&group)?;
-        let slot = bodies.binary_search_by_key(&index, |body| body.index).ok()?;
-        bodies.get(slot).copied()
+        let at = bodies.binary_search_by_key(&index, |body| body.index).ok()?;
+        Some((at as u64 + 1, *bodies.get(at)?))
     }
 
     /// How many bodies of the group lie up to this one, and those after it.

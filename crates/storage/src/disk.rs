@@ -85,6 +85,11 @@ pub trait DiskFile: Send + Sync {
     /// Reads up to `buffer.len()` bytes; fewer only at the end of the file.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize>;
 
+    /// Fills `buffer` if the system has all those bytes in memory, and says whether it did. One that cannot tell says no.
+    fn read_cached_at(&self, _offset: u64, _buffer: &mut [u8]) -> bool {
+        false
+    }
+
     /// Advises that these bytes will soon be read. It waits for nothing, and may be ignored.
     fn will_need(&self, _offset: u64, _length: u64) {}
 

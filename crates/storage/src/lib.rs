@@ -7,6 +7,7 @@
 //! Limits: limits.rs. See: docs/formats/log-record.md, docs/formats/checkpoint.md, docs/formats/snapshot.md.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::cast_possible_truncation))]
 
+mod blocks;
 mod cache;
 mod copy;
 mod field;

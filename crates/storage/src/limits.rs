@@ -53,6 +53,15 @@ pub const DRAIN_GAP_MAX: u64 = 8;
 /// Entries that a reader may pass over, and still have the kernel read ahead for it.
 pub const STRIDE_GAP_MAX: u64 = 4096;
 
+/// Bytes of an entry that share a checksum in memory. A message is read with the blocks that it touches.
+pub const BLOCK_BYTES: usize = 2048;
+
+/// Bytes of a whole entry that take about as long to read as one part of it. A smaller entry is always read whole.
+pub const PART_COST_BYTES: usize = 8192;
+
+/// The checksums of blocks take at most this fraction of the cache.
+pub const BLOCKS_CACHE_DIVISOR: u64 = 4;
+
 /// Cache of a reader that carries entries out of a segment: one read ahead, also of the smallest entries.
 pub const ONE_PASS_CACHE_BYTES: u64 = 4 * READ_AHEAD_BYTES;
 

@@ -34,13 +34,24 @@ impl Pattern {
         }
     }
 
+    /// The pattern of one who takes only a part of each entry, and so wants little of what follows.
+    pub fn of_parts(self) -> Self {
+        if self == Self::Drain { Self::Stride } else { self }
+    }
+
     /// Reads these offsets, as far as the file has them.
     pub fn read(self, file: &dyn DiskFile, offsets: Range<u64>) -> io::Result<Span> {
         let Range { start, end } = offsets;
+        let length = memory(end - start);
         if self == Self::Stride {
+            // The advice looks at each page that it names, and costs more than the read if all are cached.
+            let mut bytes = vec![0; length];
+            if file.read_cached_at(start, &mut bytes) {
+                return Ok(Span { start, bytes: bytes.into() });
+            }
             file.will_need(start, READ_AHEAD_BYTES);
         }
-        Ok(Span { start, bytes: read_up_to(file, start, memory(end - start))?.into() })
+        Ok(Span { start, bytes: read_up_to(file, start, length)?.into() })
     }
 }
 
@@ -63,6 +74,13 @@ impl LastReads {
     pub fn note(&mut self, group: Group, first: u64, count: usize) {
         self.0.insert(group, first..first + count as u64);
     }
+
+    /// Notes a read of one, and gives its pattern.
+    pub fn note_one(&mut self, group: Group, number: u64) -> Pattern {
+        let pattern = self.pattern(group, number);
+        self.note(group, number, 1);
+        pattern
+    }
 }
 
 /// Bytes of a file that were read together.
@@ -73,11 +91,14 @@ pub struct Span {
 
 impl Span {
     /// The bytes at these offsets of the file; `None` if some were not read.
-    ///
-    /// A part is a copy. A slice would keep the whole span in memory, uncounted, for as long as the cache or a delivery holds it.
-    pub fn part(&self, offsets: Range<u64>) -> Option<Bytes> {
+    pub fn get(&self, offsets: Range<u64>) -> Option<&[u8]> {
         let place = |offset: u64| offset.checked_sub(self.start).map(memory);
-        let part = self.bytes.get(place(offsets.start)?..place(offsets.end)?)?;
+        self.bytes.get(place(offsets.start)?..place(offsets.end)?)
+    }
+
+    /// The same as a copy. A slice would keep the whole span in memory, uncounted, for as long as the cache or a delivery holds it.
+    pub fn part(&self, offsets: Range<u64>) -> Option<Bytes> {
+        let part = self.get(offsets)?;
         Some(if part.len() == self.bytes.len() { self.bytes.clone() } else { Bytes::copy_from_slice(part) })
     }
 }
@@ -88,6 +109,9 @@ mod tests {
 
     use super::*;
 
+    /// The system has the bytes from here on in memory.
+    const CACHED: u64 = 1 << 20;
+
     /// Endless zeros, and the offsets and lengths that were said to be needed.
     #[derive(Default)]
     struct Advised(Mutex<Vec<(u64, u64)>>);
@@ -95,6 +119,10 @@ mod tests {
     impl DiskFile for Advised {
         fn read_at(&self, _offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
             Ok(buffer.len())
+        }
+
+        fn read_cached_at(&self, offset: u64, _buffer: &mut [u8]) -> bool {
+            offset >= CACHED
         }
 
         fn will_need(&self, offset: u64, length: u64) {
@@ -120,13 +148,15 @@ mod tests {
 
     #[test]
     fn stride_alone_asks_the_device_for_more_than_it_reads() {
-        for (pattern, read, advice) in [
-            (Pattern::Drain, READ_AHEAD_BYTES, None),
-            (Pattern::Stride, SINGLE_READ_BYTES, Some((500, READ_AHEAD_BYTES))),
-            (Pattern::Single, SINGLE_READ_BYTES, None),
+        for (pattern, start, read, advice) in [
+            (Pattern::Drain, 500, READ_AHEAD_BYTES, None),
+            (Pattern::Drain.of_parts(), 500, SINGLE_READ_BYTES, Some((500, READ_AHEAD_BYTES))),
+            (Pattern::Stride, 500, SINGLE_READ_BYTES, Some((500, READ_AHEAD_BYTES))),
+            (Pattern::Stride, CACHED, SINGLE_READ_BYTES, None),
+            (Pattern::Single, 500, SINGLE_READ_BYTES, None),
         ] {
             let file = Advised::default();
-            let span = pattern.read(&file, 500..500 + pattern.bytes()).unwrap();
+            let span = pattern.read(&file, start..start + pattern.bytes()).unwrap();
             assert_eq!(span.bytes.len() as u64, read, "{pattern:?}");
             assert_eq!(*file.0.lock(), advice.as_slice(), "{pattern:?}");
         }

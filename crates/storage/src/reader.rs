@@ -1,13 +1,14 @@
 //! Reading entries and bodies while the log is written.
 //!
 //! Owns: lookups, the cache, reading ahead for drains of a backlog. Does not: change the log.
-//! Invariants: every record read from the disk is checked (checksum, group, index) before a byte of it is returned;
-//! no lock is held while the disk works.
+//! Invariants: every record read from the disk is checked (checksum, group, index) before a byte of it is returned, and a part
+//! against checksums of such a record; no lock is held while the disk works.
 //! Limits: READ_AHEAD_BYTES, the cache's bytes.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -15,7 +16,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
 use crate::bodies::{Bodies, BodyError};
-use crate::cache::{Cache, Cached, Place};
+use crate::cache::{Cache, Cached, Part, Place, part_of};
 use crate::copy::Copies;
 use crate::disk::DiskFile;
 use crate::field::memory;
@@ -23,7 +24,7 @@ use crate::index::{LogIndex, Position};
 use crate::limits::{MENDED_AT_ONCE, ONE_PASS_CACHE_BYTES};
 use crate::payload::{Offer, Payload, PayloadSource, Sources};
 use crate::read_ahead::LastReads;
-use crate::record::{Header, Kind, SegmentHeader, split_payload, verify};
+use crate::record::{Header, Kind, RECORD_HEADER_BYTES, SegmentHeader, split_payload, verify};
 use crate::recovery::LostEntry;
 use crate::segment::segment_name;
 use crate::{Group, Index, Term};
@@ -135,7 +136,10 @@ struct Located {
 impl LogReader {
     /// A reader for entries that are read once, in order. It neither fills the clients' cache nor hides their drains.
     pub(crate) fn for_one_pass(self) -> Self {
-        Self { recent: Recent::new(Arc::new(Mutex::new(Cache::new(ONE_PASS_CACHE_BYTES)))), ..self }
+        Self {
+            recent: Recent::new(Arc::new(Mutex::new(Cache::without_blocks(ONE_PASS_CACHE_BYTES)))),
+            ..self
+        }
     }
 
     /// First index of the group's log: one above the last index that was dropped or covered by a snapshot.
@@ -297,6 +301,35 @@ impl LogReader {
         }
         let body = self.shared.bodies.read(group, index);
         body.map_err(|source| ReadError::Body { group, index, source })
+    }
+
+    /// A part of [`LogReader::body`]; `None` also if that is too short. It reads only the blocks of this part where it can.
+    pub fn body_part(
+        &self,
+        group: Group,
+        index: Index,
+        part: &Range<usize>,
+    ) -> Result<Option<Bytes>, ReadError> {
+        match self.part_alone(group, index, part) {
+            Some(found) => Ok(Some(found)),
+            None => Ok(self.body(group, index)?.and_then(|data| part_of(&data, part))),
+        }
+    }
+
+    /// `None` leaves every failure to the read of the whole, which tells damage from a recycled segment, and mends it.
+    fn part_alone(&self, group: Group, index: Index, part: &Range<usize>) -> Option<Bytes> {
+        let Some(Located { position, file, .. }) = self.locate(group, index) else {
+            return self.shared.bodies.part_alone(group, index, part);
+        };
+        let found = self.recent.cache.lock().part(Place::Log(position.segment, position.offset), part)?;
+        match found {
+            Part::Cached(part) => Some(part),
+            Part::Stored(blocks) => {
+                let pattern = self.recent.reads.lock().note_one(group, index);
+                let start = u64::from(position.offset) + RECORD_HEADER_BYTES as u64;
+                blocks.read(file.as_ref(), start, part, pattern)
+            }
+        }
     }
 
     /// What is known of an entry whose record is damaged; `None` if the log does not have it, or no second copy says what the

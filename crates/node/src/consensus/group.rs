@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use quorate_state::site::Mode;
-use quorate_state::{CONTROL, Effect, GroupId, LogIndex, NodeId, Timestamp};
+use quorate_state::{CONTROL, Effect, GroupId, LogIndex, MessageRef, NodeId, Timestamp};
 use raft::eraftpb::{ConfState, Entry, EntryType, Message, MessageType};
 use raft::{Config, GetEntriesContext, RawNode, ReadOnlyOption, StateRole, Storage};
 
@@ -267,13 +267,23 @@ impl Group {
         self.leading.as_mut().map(|leading| (leading, machine))
     }
 
-    /// Data of the entry at a position, for a message body.
+    /// Data of the entry at a position.
     pub fn body(&self, position: LogIndex) -> Option<Bytes> {
         let location = self.machine.locate(position)?;
         let data = self.raw.store().body(location.index)?;
         let Some((offset, bytes)) = location.window else { return Some(data) };
         let window = offset as usize..offset as usize + bytes as usize;
         (window.end <= data.len()).then(|| data.slice(window))
+    }
+
+    /// The bytes of a message.
+    pub fn message(&self, message: MessageRef) -> Option<Bytes> {
+        let location = self.machine.locate(message.index)?;
+        let (offset, bytes) = location.window.unwrap_or((0, u32::MAX));
+        let start = offset as usize + message.offset as usize;
+        let is_within = message.offset.checked_add(message.bytes)? <= bytes;
+        is_within
+            .then(|| self.raw.store().body_part(location.index, &(start..start + message.bytes as usize)))?
     }
 
     /// Up to `count` entries of the log, and about `bytes_max`; none if the first is gone.

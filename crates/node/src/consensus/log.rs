@@ -7,6 +7,7 @@
 
 use std::cell::Cell;
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -40,6 +41,14 @@ pub trait LogSource: Send + Sync {
     fn term(&self, group: GroupId, index: LogIndex) -> Option<u64>;
     /// Data of an entry, from the log or from where bodies went when the log was shortened.
     fn body(&self, group: GroupId, index: LogIndex) -> Option<Bytes>;
+    /// A part of that data; `None` also if the data is too short. A disk need not read the rest.
+    fn body_part(&self, group: GroupId, index: LogIndex, part: &Range<usize>) -> Option<Bytes> {
+        part_of(&self.body(group, index)?, part)
+    }
+}
+
+fn part_of(data: &Bytes, part: &Range<usize>) -> Option<Bytes> {
+    data.get(part.clone()).map(|_| data.slice(part.clone()))
 }
 
 /// A position with its term. A later one in the order is more up to date, as Raft compares the ends of logs.
@@ -214,11 +223,19 @@ impl GroupLog {
         self.hard_state.commit = self.hard_state.commit.max(position.index);
     }
 
-    /// Data of an entry, for a message body.
+    /// Data of an entry.
     pub fn body(&self, index: LogIndex) -> Option<Bytes> {
         match self.in_window(index.0) {
             Some(entry) => Some(entry.data.clone()),
             None => self.source.body(self.group, index),
+        }
+    }
+
+    /// A part of that data, for a message.
+    pub fn body_part(&self, index: LogIndex, part: &Range<usize>) -> Option<Bytes> {
+        match self.in_window(index.0) {
+            Some(entry) => part_of(&entry.data, part),
+            None => self.source.body_part(self.group, index, part),
         }
     }
 

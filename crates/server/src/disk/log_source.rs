@@ -4,6 +4,7 @@
 //! Invariants: a read that fails, also after the other nodes were asked, ends the process: the replica cannot go on with what it cannot read. Reads that may reach the disk
 //! show as waits for it.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -44,6 +45,12 @@ impl LogSource for StoredLog {
 
     fn body(&self, group: GroupId, index: LogIndex) -> Option<Bytes> {
         self.beat.at_disk(|| self.reader.body(group.0, index.0)).unwrap_or_else(|error| fail(&error))
+    }
+
+    fn body_part(&self, group: GroupId, index: LogIndex, part: &Range<usize>) -> Option<Bytes> {
+        self.beat
+            .at_disk(|| self.reader.body_part(group.0, index.0, part))
+            .unwrap_or_else(|error| fail(&error))
     }
 }
 

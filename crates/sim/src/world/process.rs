@@ -6,6 +6,7 @@
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -204,6 +205,13 @@ impl LogSource for StoredLog {
 
     fn body(&self, group: GroupId, index: LogIndex) -> Option<Bytes> {
         self.reader.body(group.0, index.0).unwrap_or_else(|error| {
+            self.trouble.read(&error);
+            None
+        })
+    }
+
+    fn body_part(&self, group: GroupId, index: LogIndex, part: &Range<usize>) -> Option<Bytes> {
+        self.reader.body_part(group.0, index.0, part).unwrap_or_else(|error| {
             self.trouble.read(&error);
             None
         })

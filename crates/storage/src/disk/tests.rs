@@ -44,6 +44,19 @@ fn real_disk_keeps_the_contract() {
     std::fs::remove_dir(path).unwrap();
 }
 
+/// Whether bytes are cached is the system's choice, and not every file system can tell.
+#[test]
+fn read_from_the_cache_gives_all_bytes_or_says_no() {
+    let path = std::env::temp_dir().join(format!("quorate-cached-{}", std::process::id()));
+    let file = OsDisk::new(&path).unwrap().create("a", 0).unwrap();
+    file.write_at(0, b"0123456789").unwrap();
+    let mut buffer = [0; 4];
+    assert!(!file.read_cached_at(6, &mut buffer) || buffer == *b"6789");
+    assert!(!file.read_cached_at(7, &mut buffer));
+    assert!(!file.read_cached_at(10, &mut buffer));
+    std::fs::remove_dir_all(path).unwrap();
+}
+
 #[test]
 fn append_that_enters_a_page_writes_all_of_it_and_no_more() {
     let path = std::env::temp_dir().join(format!("quorate-append-{}", std::process::id()));

@@ -13,6 +13,7 @@ use crate::recovery::Corruption;
 
 mod damage;
 mod page_cache;
+mod parts;
 mod read_ahead;
 
 fn options() -> LogOptions {

@@ -127,6 +127,12 @@ fn publish_packets(
     raw.disconnect().unwrap();
 }
 
+/// Each number below `count` once, far from the one before it.
+fn scattered(count: usize) -> impl Iterator<Item = usize> {
+    const PRIME: usize = 104_729;
+    (0..count).map(move |at| at * PRIME % count)
+}
+
 /// Has `CLIENTS` threads share the sessions, and connect to each once.
 fn visit_sessions(cluster: &Cluster, count: usize, visit: impl Fn(usize, &mut Raw, bool) + Sync) {
     let ports = cluster.ports_from(0);
@@ -177,29 +183,39 @@ fn hundred_thousand_sessions_with_a_million_filters_get_their_messages() {
 #[test]
 #[ignore = "minutes long; see CONTRIBUTING.md"]
 fn devices_return_one_by_one_to_their_backlogs() {
-    const MESSAGES: usize = 400;
-    let payload = |round: usize| format!("{round:0200}").into_bytes();
+    return_to_backlogs(400, 200, |count| (0..count).step_by(10).collect());
+}
+
+/// A session wants one message of each entry, and those with the others return long before or after it.
+#[test]
+#[ignore = "minutes long; see CONTRIBUTING.md"]
+fn devices_return_to_their_backlogs_in_any_order() {
+    return_to_backlogs(80, 1000, |count| scattered(count).collect());
+}
+
+fn return_to_backlogs(messages: usize, bytes: usize, returning: fn(usize) -> Vec<usize>) {
+    let payloads: Vec<Vec<u8>> = (0..messages).map(|round| format!("{round:0bytes$}").into_bytes()).collect();
     for count in [1000, 10_000] {
         let mut run = Run::start("backlogs", count);
         let topics: Vec<String> = (0..count).map(|number| format!("plant/{number}/orders")).collect();
         visit_sessions(&run.cluster, count, |number, raw, _| raw.subscribe(&topics[number]).unwrap());
         run.time("queue", |cluster| {
-            for payload in (0..MESSAGES).map(payload) {
+            for payload in &payloads {
                 publish_packets(
                     cluster,
                     &topics,
-                    |topic, id| publish_bytes(topic, &payload, false, Some(id)),
+                    |topic, id| publish_bytes(topic, payload, false, Some(id)),
                     0,
                 );
             }
         });
         run.weigh("filled");
-        run.time("a tenth return", |cluster| {
-            for (number, topic) in topics.iter().enumerate().step_by(10) {
+        run.time("return", |cluster| {
+            for number in returning(count) {
                 let (mut raw, _) = connect(cluster, number, &Connect::durable(&format!("pump-{number}")));
-                for round in 0..MESSAGES {
+                for payload in &payloads {
                     let message = raw.receive().unwrap();
-                    assert_eq!((&message.topic, message.payload), (topic, payload(round)));
+                    assert_eq!((&message.topic, &message.payload), (&topics[number], payload));
                 }
                 raw.disconnect().unwrap();
             }
@@ -227,6 +243,34 @@ fn million_retained_topics_are_all_given_to_one_filter() {
             got.dedup();
             assert_eq!(got.len(), expected, "{filter}");
         }
+        run.end();
+    }
+}
+
+/// Devices report in any order, but a filter gets their topics sorted. The larger set outgrows the cache.
+#[test]
+#[ignore = "minutes long; see CONTRIBUTING.md"]
+fn retained_messages_are_read_in_another_order_than_they_were_stored() {
+    const PAYLOAD: [u8; 1000] = [7; 1000];
+    for count in [100_000, 1_000_000] {
+        let mut run = Run::start("scattered", count);
+        let topics: Vec<String> = scattered(count).map(|number| format!("plant/{number}/state")).collect();
+        run.time("store", |cluster| {
+            publish_packets(cluster, &topics, |topic, id| publish_bytes(topic, &PAYLOAD, true, Some(id)), 0);
+        });
+        let (mut raw, _) = connect(&run.cluster, 1, &Connect::transient("reader"));
+        let mut got: Vec<String> = run.time("read", |_| {
+            raw.subscribe("plant/#").unwrap();
+            let messages = (0..count).map(|_| raw.receive().unwrap());
+            messages
+                .inspect(|message| assert_eq!(message.payload, PAYLOAD))
+                .map(|message| message.topic)
+                .collect()
+        });
+        got.sort_unstable();
+        got.dedup();
+        assert_eq!(got.len(), count);
+        run.weigh("after that");
         run.end();
     }
 }

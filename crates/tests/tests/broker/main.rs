@@ -5,6 +5,7 @@
 
 mod addresses;
 mod admin_access;
+mod backlogs;
 mod bench;
 mod cluster;
 mod definitions;
