@@ -55,7 +55,7 @@ async fn serve(upgraded: bool, sent: &[u8]) {
         }
     }
     assert!(read.len() <= sent.len(), "no more is read than was sent");
-    let _ = socket.finish(&mut output).await;
+    let _ = socket.finish(&mut output, 0).await;
     drop(socket);
     // What was said to the client is there to be read, and no more than a few frames.
     let mut said = Vec::new();

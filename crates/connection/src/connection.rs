@@ -11,7 +11,7 @@
 use core::time::Duration;
 use std::sync::Arc;
 
-use bytes::BytesMut;
+use bytes::{Buf, BytesMut};
 use quorate_codec::{
     Ack, Connect, DecodeError, Disconnect, Packet, PacketId, ProtocolVersion, Publish, PublishQoS, QoS,
     ReasonCode, Role, SubAck, Subscribe, Text, Thin, ThinDeque, TopicName, UnsubAck, Unsubscribe,
@@ -23,7 +23,7 @@ use crate::delivery::NotSent;
 use crate::flow_control::{Awaits, Inbound, Outbound, PublishToken};
 use crate::handshake;
 use crate::keep_alive::KeepAlive;
-use crate::limits::{CONNECT_HEAD_BYTES, OUTPUT_PIECE_BYTES};
+use crate::limits::CONNECT_HEAD_BYTES;
 use crate::observer::{Observer, PacketRecord};
 use crate::output::Output;
 use crate::timer::{Timer, TimerTable};
@@ -453,12 +453,12 @@ impl Connection {
 
     /// All bytes for the client that are [ready](Connection::has_output). The caller takes out what it has written.
     pub fn output(&mut self) -> &mut BytesMut {
-        self.output.front(usize::MAX)
+        self.output.joined()
     }
 
-    /// As [`Connection::output`], but it may end within a large payload, whose rest is then not copied yet.
-    pub fn output_piece(&mut self) -> &mut BytesMut {
-        self.output.front(OUTPUT_PIECE_BYTES)
+    /// As [`Connection::output`], without copying large payloads.
+    pub fn output_slices(&mut self) -> &mut impl Buf {
+        &mut self.output
     }
 
     /// Drops the bytes for a client whose socket is broken.
@@ -478,7 +478,7 @@ impl Connection {
 
     /// Whether something can be written now. Nothing passes a payload whose end is missing, not even after the connection's end.
     pub fn has_output(&self) -> bool {
-        self.output.ready_len() > 0
+        self.output.has_remaining()
     }
 
     /// Whether the connection is over: write what is left, then close the socket.

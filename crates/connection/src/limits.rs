@@ -18,9 +18,6 @@ pub const ANSWER_DEADLINE: Duration = Duration::from_secs(20);
 /// Connections share a payload of this size. It keeps its whole log entry or frame in memory, which a smaller one is not worth.
 pub const SHARED_PAYLOAD_BYTES_MIN: usize = 256 * 1024;
 
-/// A shared payload is copied into a connection's output in pieces of this size, as the client takes them.
-pub const OUTPUT_PIECE_BYTES: usize = 64 * 1024;
-
 /// Messages of the client in one authentication, the CONNECT or the AUTH that begins it included. SCRAM needs two.
 pub const AUTH_ROUNDS_MAX: u8 = 8;
 

@@ -1,15 +1,17 @@
 //! The bytes that wait for a client.
 //!
-//! A large payload stays shared, and is copied piece by piece as the client takes it. Otherwise one broadcast would take its size in memory for
+//! A large payload stays shared, and is written from where it is. Otherwise one broadcast would take its size in memory for
 //! every subscriber. The end of one payload may be missing yet; it leaves a *gap*.
 //! Invariants: bytes leave in the order of their packets, so nothing passes a gap.
-//! Limits: `SHARED_PAYLOAD_BYTES_MIN`, `OUTPUT_PIECE_BYTES`.
+//! Limits: `SHARED_PAYLOAD_BYTES_MIN`.
 
 use std::collections::VecDeque;
+use std::io::IoSlice;
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use quorate_codec::PacketId;
 
+/// As a [`Buf`], it has the bytes that can leave now.
 #[derive(Debug, Default)]
 pub(crate) struct Output {
     /// What leaves next.
@@ -46,6 +48,29 @@ impl Backlog {
         }
     }
 
+    /// The same as slices.
+    fn ready(&self) -> impl Iterator<Item = &[u8]> {
+        let parts = self.parts.iter().take(self.gap.map_or(usize::MAX, |gap| gap.parts_before));
+        parts.map(|part| &**part).chain(self.gap.is_none().then_some(&*self.end))
+    }
+
+    /// Removes up to `count` of those bytes from the parts, and returns how many are left to remove.
+    fn advance(&mut self, mut count: usize) -> usize {
+        while self.gap.is_none_or(|gap| gap.parts_before > 0)
+            && let Some(part) = self.parts.front_mut()
+        {
+            let of_part = count.min(part.len());
+            part.advance(of_part);
+            (self.parts_bytes, count) = (self.parts_bytes - of_part, count - of_part);
+            if !part.is_empty() {
+                break;
+            }
+            self.parts.pop_front();
+            self.gap.iter_mut().for_each(|gap| gap.parts_before -= 1);
+        }
+        count
+    }
+
     /// Ends the packets so far, before a payload of so many bytes.
     fn begin_payload(&mut self, bytes: usize) {
         self.parts_bytes += self.end.len() + bytes;
@@ -57,11 +82,6 @@ impl Output {
     /// With the gap.
     pub(crate) fn len(&self) -> usize {
         self.front.len() + self.backlog.as_ref().map_or(0, |backlog| backlog.parts_bytes + backlog.end.len())
-    }
-
-    /// The bytes that can leave now.
-    pub(crate) fn ready_len(&self) -> usize {
-        self.front.len() + self.backlog.as_deref().map_or(0, Backlog::ready_len)
     }
 
     /// The message whose payload has the gap.
@@ -99,39 +119,55 @@ impl Output {
         true
     }
 
-    /// The first bytes. They are topped up to `wanted` once half is gone, so that the buffer can be reused.
-    pub(crate) fn front(&mut self, wanted: usize) -> &mut BytesMut {
-        if self.backlog.is_none() || self.front.len() > wanted / 2 {
-            return &mut self.front;
-        }
-        self.front.reserve(wanted.min(self.ready_len()) - self.front.len());
-        while self.front.len() < wanted
-            && let Some(backlog) = &mut self.backlog
-            && backlog.gap.is_none_or(|gap| gap.parts_before > 0)
-        {
-            if let Some(part) = backlog.parts.front_mut() {
-                let piece = part.split_to(part.len().min(wanted - self.front.len()));
-                self.front.extend_from_slice(&piece);
-                backlog.parts_bytes -= piece.len();
-                if part.is_empty() {
-                    backlog.parts.pop_front();
-                    backlog.gap.iter_mut().for_each(|gap| gap.parts_before -= 1);
-                }
-            } else {
-                self.front.extend_from_slice(&backlog.end);
-                self.backlog = None;
-            }
-        }
+    /// Copies all bytes that can leave now into one buffer.
+    pub(crate) fn joined(&mut self) -> &mut BytesMut {
+        let mut joined = std::mem::take(&mut self.front);
+        joined.put(&mut *self);
+        self.front = joined;
         &mut self.front
+    }
+
+    /// The bytes that can leave now, in order. No slice is empty.
+    fn slices(&self) -> impl Iterator<Item = &[u8]> {
+        let backlog = self.backlog.iter().flat_map(|backlog| backlog.ready());
+        std::iter::once(&*self.front).chain(backlog).filter(|slice| !slice.is_empty())
     }
 
     /// Also without capacity: a buffer that was consumed to its end reports none, and still holds its memory.
     pub(crate) fn release_buffer(&mut self) {
         if self.len() == 0 {
             *self = Output::default();
-        } else if self.ready_len() == 0 {
+        } else if self.front.is_empty() {
             self.front = BytesMut::new();
         }
+    }
+}
+
+impl Buf for Output {
+    fn remaining(&self) -> usize {
+        self.front.len() + self.backlog.as_deref().map_or(0, Backlog::ready_len)
+    }
+
+    fn chunk(&self) -> &[u8] {
+        self.slices().next().unwrap_or_default()
+    }
+
+    fn chunks_vectored<'a>(&'a self, slices: &mut [IoSlice<'a>]) -> usize {
+        slices.iter_mut().zip(self.slices()).map(|(slice, bytes)| *slice = IoSlice::new(bytes)).count()
+    }
+
+    fn advance(&mut self, count: usize) {
+        let of_front = count.min(self.front.len());
+        self.front.advance(of_front);
+        let mut left = count - of_front;
+        if let Some(backlog) = self.backlog.as_mut().filter(|_| self.front.is_empty()) {
+            left = backlog.advance(left);
+            if backlog.parts.is_empty() && backlog.gap.is_none() {
+                self.front = std::mem::take(&mut backlog.end);
+                self.backlog = None;
+            }
+        }
+        self.front.advance(left);
     }
 }
 
@@ -139,9 +175,20 @@ impl Output {
 mod tests {
     use super::*;
 
+    /// Takes what a vectored write of so many slices and bytes would.
+    fn write(output: &mut Output, slices: usize, bytes: usize) -> Vec<u8> {
+        let mut slices = vec![IoSlice::new(&[]); slices];
+        let count = output.chunks_vectored(&mut slices);
+        assert_eq!((&*slices[0], count > 0), (output.chunk(), output.has_remaining()));
+        let written: Vec<u8> = slices[..count].iter().flat_map(|slice| slice.to_vec()).take(bytes).collect();
+        output.advance(written.len());
+        output.release_buffer();
+        written
+    }
+
     #[test]
     fn any_size_of_write_takes_what_one_buffer_would_hold() {
-        for (wanted, step) in (1..30).flat_map(|wanted| (1..30).map(move |step| (wanted, step))) {
+        for (slices, step) in (1..5).flat_map(|slices| (1..60).map(move |step| (slices, step))) {
             let (mut output, mut added, mut taken) = (Output::default(), Vec::new(), Vec::new());
             for round in 0..255_u8 {
                 let bytes: Bytes = (0..round % 23).filter(|_| round < 20).map(|byte| byte + round).collect();
@@ -151,25 +198,25 @@ mod tests {
                 } else {
                     output.end().extend_from_slice(&bytes)
                 }
-                let front = output.front(wanted);
-                taken.extend(front.split_to(step.min(front.len())));
-                output.release_buffer();
+                if usize::from(round) == step {
+                    assert_eq!(output.joined(), &added[taken.len()..]);
+                }
+                taken.extend(write(&mut output, slices, step));
                 assert_eq!(output.len(), added.len() - taken.len());
             }
-            assert_eq!(taken, added, "pieces of {wanted}, writes of {step}");
+            assert_eq!(taken, added, "writes of {slices} slices, {step} bytes");
         }
     }
 
     #[test]
     fn nothing_passes_a_gap_until_it_is_filled() {
-        for wanted in 1..12 {
+        for step in 1..12 {
             let take_ready = |output: &mut Output| {
-                let (ready, mut taken) = (output.ready_len(), Vec::new());
-                while output.ready_len() > 0 {
-                    taken.extend(output.front(wanted).split());
-                    output.release_buffer();
+                let (ready, mut taken) = (output.remaining(), Vec::new());
+                while output.remaining() > 0 {
+                    taken.extend(write(output, 3, step));
                 }
-                assert!(output.front(usize::MAX).is_empty() && taken.len() == ready);
+                assert!(output.joined().is_empty() && taken.len() == ready);
                 String::from_utf8(taken).unwrap()
             };
             let mut output = Output::default();

@@ -13,7 +13,7 @@ use core::net::IpAddr;
 use core::time::Duration;
 use std::sync::Arc;
 
-use bytes::BytesMut;
+use bytes::{Buf, BytesMut};
 use quorate_access::{Identity, Mode, Policy, Rights, WallTime};
 use quorate_codec::{Connect, PacketId, ReasonCode, Text, Thin, ThinDeque};
 pub use quorate_connection::{CloseCause, Deadline, Ending, PacketRecord, Reading, Timer, Traffic};
@@ -441,9 +441,9 @@ impl Client {
         self.connection.output()
     }
 
-    /// The first of them: see [`Connection::output_piece`].
-    pub fn output_piece(&mut self) -> &mut BytesMut {
-        self.connection.output_piece()
+    /// See [`Connection::output_slices`].
+    pub fn output_slices(&mut self) -> &mut impl Buf {
+        self.connection.output_slices()
     }
 
     /// See [`Connection::discard_output`].

@@ -342,6 +342,9 @@ pub const WILLS_ASKED_EVERY: Duration = Duration::from_millis(500);
 /// more than 60 nodes. Worst case about 1 MiB. Those above, of the nodes that come last, have no value.
 pub const SYSTEM_TOPICS_MAX: usize = 4096;
 
+/// Publishers that one message asks to give way; more are a malformed message.
+pub const GIVE_WAY_PUBLISHERS_MAX: usize = 1024;
+
 /// Counters that one node tells another; more are a malformed message.
 pub const COUNTERS_MAX: usize = 256;
 

@@ -3,6 +3,7 @@
 //! Owns: [`PeerMessage`], its encoding with a version byte. Does not: read or write sockets.
 //! See: docs/formats/peer-frame.md.
 
+use core::time::Duration;
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -19,7 +20,10 @@ use crate::consensus::time::ToldTime;
 use crate::consensus::wire;
 use crate::edge::{DirectMessage, SessionDelivery};
 use crate::lease_requests::RequestNumber;
-use crate::limits::{BOUND_FILTERS_MAX, COUNTERS_MAX, RETAINED_FILTERS_MAX, TIMES_TOLD_MAX, TOLD_NODES_MAX};
+use crate::limits::{
+    BOUND_FILTERS_MAX, COUNTERS_MAX, GIVE_WAY_PUBLISHERS_MAX, RETAINED_FILTERS_MAX, TIMES_TOLD_MAX,
+    TOLD_NODES_MAX,
+};
 use crate::pending_retain::Lull;
 use crate::routing::Draw;
 use crate::site::Word;
@@ -255,6 +259,9 @@ pub enum PeerMessage {
         /// Echo.
         number: u64,
     },
+    /// Publishers whose forwarded messages fill a mailbox: the hash of each client identifier, and how long it is to pause. At most
+    /// `GIVE_WAY_PUBLISHERS_MAX`. Travels on the routing link, not before level 3.
+    GiveWay(Vec<(u64, Duration)>),
     /// The sender's disk has little room, or hung lately: it is not to lead. Said again and again while it is so; not before level 2.
     DiskUnfit,
     /// To a node that looks for a leader of control although there is one: it may not know that one yet, and so have no link to it. Not
@@ -351,6 +358,15 @@ impl PeerMessage {
                 | PeerMessage::Barrier(_)
                 | PeerMessage::Site(Word::Member { .. } | Word::Doubt(_) | Word::Assured(_))
         )
+    }
+
+    /// The client's message that it forwards.
+    #[must_use]
+    pub fn forwarded(&self) -> Option<&Message> {
+        let (PeerMessage::Forward(direct) | PeerMessage::ForwardShared { message: direct, .. }) = self else {
+            return None;
+        };
+        Some(&direct.message)
     }
 
     /// Whether it only tells a partition's follower how far the log is committed. No acknowledgement waits for that.
@@ -570,6 +586,14 @@ impl PeerMessage {
                 out.put_u64_le(conn.0);
                 out.put_u64_le(*number);
             }
+            PeerMessage::GiveWay(pauses) => {
+                out.put_u8(41);
+                put_count(out, pauses.len());
+                for (publisher, pause) in pauses {
+                    out.put_u64_le(*publisher);
+                    out.put_u32_le(u32::try_from(pause.as_micros()).unwrap_or(u32::MAX));
+                }
+            }
             PeerMessage::DiskUnfit => out.put_u8(22),
             PeerMessage::Site(word) => {
                 out.put_u8(29);
@@ -727,6 +751,7 @@ impl PeerMessage {
                 let conn = ConnId(reader.u64("connection")?);
                 PeerMessage::MarkAnswer { conn, number: reader.u64("number")? }
             }
+            41 => read_give_way(&mut reader)?,
             22 => PeerMessage::DiskUnfit,
             24 => read_nodes(&mut reader)?,
             25 => read_retained_read(&mut reader)?,
@@ -759,6 +784,15 @@ fn read_counters(reader: &mut Reader) -> Result<PeerMessage, Malformed> {
         values.push((name.as_str().to_owned(), reader.u64("counter")?));
     }
     Ok(PeerMessage::Counters { values })
+}
+
+fn read_give_way(reader: &mut Reader) -> Result<PeerMessage, Malformed> {
+    let count = reader.count(12, "publisher count")?;
+    if count > GIVE_WAY_PUBLISHERS_MAX {
+        return Err(Malformed("publisher count"));
+    }
+    let pause = |_| Ok((reader.u64("publisher")?, Duration::from_micros(reader.u32("pause")?.into())));
+    (0..count).map(pause).collect::<Result<_, _>>().map(PeerMessage::GiveWay)
 }
 
 fn read_nodes(reader: &mut Reader) -> Result<PeerMessage, Malformed> {

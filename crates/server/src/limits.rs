@@ -134,6 +134,12 @@ pub const PEER_IDLE_SLACK: Duration = Duration::from_millis(250);
 /// Bytes that a client connection reads at once, through a buffer of its thread.
 pub const CLIENT_READ_BYTES: usize = 64 * 1024;
 
+/// The same for a large packet, which is read straight into its own buffer.
+pub const LARGE_READ_BYTES_MAX: usize = 512 * 1024;
+
+/// Large payloads, and runs of packets between them, in one write to a client. The rest follows in the next.
+pub const CLIENT_WRITE_SLICES_MAX: usize = 8;
+
 /// Unsent bytes in the socket of a connection that has had to pull its messages. The kernel would take megabytes, outside the memory budget.
 pub const PULLING_SOCKET_BYTES_MAX: u32 = 16 * 1024;
 
@@ -146,7 +152,10 @@ pub const CLIENT_OUTPUT_BYTES_MIN: usize = 16 * 1024;
 /// Bytes that a client connection moves before it gives way to the others of its thread: one full read.
 pub const CLIENT_TURN_BYTES: usize = CLIENT_READ_BYTES;
 
-/// How long a publisher gives way after a turn that left the mailbox of a receiver half full, if that receiver still
+/// A mailbox is backed up from this part of its limits on. The rest takes what is underway until publishers on other nodes have paused.
+pub const MAILBOX_PRESSES_FROM_PART: usize = 4;
+
+/// How long a publisher gives way after a turn that left the mailbox of a receiver backed up, if that receiver still
 /// makes progress: what is published faster than it can be delivered is slowed down rather than dropped. One turn moves
 /// 64 KiB, so that a slow receiver never slows a publisher below 32 MiB/s.
 pub const PUBLISHER_GIVES_WAY: Duration = Duration::from_millis(2);
@@ -155,11 +164,33 @@ pub const PUBLISHER_GIVES_WAY: Duration = Duration::from_millis(2);
 /// the processor from the receiver, and most of their messages would be dropped.
 pub const PRESSED_MESSAGE_TIME: Duration = Duration::from_micros(5);
 
+/// So many bytes count as a message there, so large ones still bring 200 MB a second.
+pub const PRESSED_MESSAGE_BYTES: usize = 1000;
+
 /// Longest wait for such a turn. Also never more than `PUBLISHER_GIVES_WAY` for each message, which spares those who publish little.
 pub const PUBLISHER_GIVES_WAY_MAX: Duration = Duration::from_millis(100);
 
 /// A receiver that has taken nothing for this long makes no progress: no publisher gives way to it.
 pub const RECEIVER_STANDS_STILL: Duration = Duration::from_millis(100);
+
+/// How long after a pause that another node has asked for the publisher still gives way after each turn. It covers a round trip.
+pub const PRESSURE_LINGERS: Duration = Duration::from_millis(10);
+
+/// Publishers that one peer can have slowed at a time, about 30 bytes each. Others continue, and the mailbox fills.
+pub const PRESSED_PUBLISHERS_MAX: usize = 65_536;
+
+/// Direct messages that a peer has not yet handed to its connections, beyond which their publishers wait. At a round trip of 2 ms, this
+/// carries 500 MB a second. More would only add to their delay, and to what arrives after a mailbox has asked for a pause.
+pub const LINK_WINDOW_BYTES: u64 = 1024 * 1024;
+
+/// A mark follows so many bytes of direct messages. Its answer says that they have arrived.
+pub const LINK_MARK_BYTES: u64 = LINK_WINDOW_BYTES / 4;
+
+/// Nobody waits for a link beyond this time after its last answer. Its queue then fills.
+pub const LINK_WAIT_MAX: Duration = Duration::from_millis(500);
+
+/// A turn of fewer bytes waits only for that share of `LINK_WAIT_MAX`, so a link never slows a publisher below 128 KiB/s.
+pub const LINK_WAIT_BYTES: u64 = CLIENT_TURN_BYTES as u64;
 
 /// Direct deliveries that wait in the mailbox of one connection. When full, a message is dropped and counted.
 pub const MAILBOX_DIRECT_MESSAGES_MAX: usize = 100_000;

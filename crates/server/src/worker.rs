@@ -9,5 +9,6 @@ pub mod event_loop;
 mod gathering;
 pub mod lease;
 pub mod mailbox;
+pub mod pace;
 pub mod router;
 pub mod waiter;

@@ -138,6 +138,9 @@ pub const EARLY_ROUTES_LEVEL: u32 = 3;
 /// From this level on, a delivery may omit a message that is earlier in its frame, or in the receiver's log.
 pub const OMITTED_MESSAGES_LEVEL: u32 = 3;
 
+/// From this level on, a node can ask another to slow its publishers down.
+pub const GIVE_WAY_LEVEL: u32 = 3;
+
 /// From this level on, a node can ask for some of a session's deliveries again.
 pub const PULLED_DELIVERIES_LEVEL: u32 = 3;
 

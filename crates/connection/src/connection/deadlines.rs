@@ -57,7 +57,7 @@ impl Connection {
                 }
                 Timer::Output if (self.output.len() as u64) < self.untaken => self.restart_output(now),
                 // It has taken all that there is before a gap.
-                Timer::Output if self.output.ready_len() == 0 => self.restart_output(now),
+                Timer::Output if !self.has_output() => self.restart_output(now),
                 // Whoever takes nothing could not read why.
                 Timer::Output => self.end(cause, None),
             }

@@ -1,13 +1,13 @@
 //! PUBLISH to the client.
 
+use std::io::IoSlice;
 use std::num::NonZeroU16;
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use quorate_codec::{
     Connect, Packet, ProtocolVersion, Publish, PublishProperties, PublishQoS, ReasonCode, Text, TopicName,
 };
 
-use crate::limits::OUTPUT_PIECE_BYTES;
 use crate::testing::{ALL, Pair, ack, check_violation, connect, delivery, id, subscribe, topic};
 use crate::{Config, Delivery, Event, NotSent};
 
@@ -135,7 +135,7 @@ fn delivery_larger_than_the_client_takes_is_not_sent() {
 }
 
 #[test]
-fn large_payload_is_copied_only_as_it_is_taken_and_keeps_its_place() {
+fn large_payload_is_not_copied_and_keeps_its_place() {
     let payload: Bytes = (0..=250).cycle().take(1_000_000).collect();
     let (fits, name) = (payload.slice(..900_000), topic("t"));
     let mut pair =
@@ -144,7 +144,9 @@ fn large_payload_is_copied_only_as_it_is_taken_and_keeps_its_place() {
     let sent = [&fits, small.payload, &payload, &fits]
         .map(|payload| pair.connection.deliver(&Delivery { payload, ..small }));
     assert_eq!(sent, [Ok(()), Ok(()), Err(NotSent::TooLarge), Ok(())]);
-    assert_eq!(pair.connection.output_piece().len(), OUTPUT_PIECE_BYTES);
+    let mut slices = [IoSlice::new(&[]); 8];
+    Buf::chunks_vectored(&*pair.connection.output_slices(), &mut slices);
+    assert_eq!(slices.iter().filter(|slice| slice.as_ptr() == fits.as_ptr()).count(), 2);
     assert_eq!(pair.connection.output_bytes(), pair.connection.output().len());
     assert!(received(&mut pair).iter().map(|publish| &publish.payload).eq([&fits, small.payload, &fits]));
 }

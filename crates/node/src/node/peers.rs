@@ -90,6 +90,7 @@ impl Node {
             | PeerMessage::MarkAnswer { .. } => {}
             // Nor do the counters of a node, and what the shells ask each other.
             PeerMessage::Counters { .. }
+            | PeerMessage::GiveWay(_)
             | PeerMessage::Inquiry { .. }
             | PeerMessage::InquiryAnswer { .. } => {}
         }

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{Buf, BytesMut};
 use futures_util::FutureExt;
 use quorate_access::Identity;
 use quorate_codec::{ReasonCode, ThinDeque, announced_len};
@@ -58,6 +58,7 @@ use crate::status::opentelemetry::connection_trace::ConnectionTrace;
 use crate::status::packet_trace::Watched;
 use crate::worker::drain::DepartureCause;
 use crate::worker::mailbox::Mailbox;
+use crate::worker::pace::GiveWay;
 
 /// A timer that is never due by itself.
 const FAR: Duration = Duration::from_secs(24 * 3600);
@@ -291,13 +292,13 @@ impl ConnectionTask {
             }
             self.handle_mailbox();
             self.handle_input();
-            self.carry_out().await;
+            let way = self.carry_out().await;
             if let Err(error) = self.write_what_fits() {
                 // The node hears of it as of any other end. Otherwise it would take the connection for open, and the next one of
                 // this client would wait for its end.
                 self.client.discard_output();
                 self.progressed(Err(error));
-                self.carry_out().await;
+                let _closed_anyway = self.carry_out().await;
             }
             if let Some(trace) = &mut self.trace {
                 trace.written(self.shared.clock.now());
@@ -306,6 +307,10 @@ impl ConnectionTask {
                 (self.login, self.seat) = (LoginSteps::default(), None);
                 // In a box, or every connection would have room for this future.
                 return Box::pin(self.finish()).await;
+            }
+            if let Some(way) = way {
+                // Boxed for the same reason.
+                Box::pin(way.wait(self.shared.clock, &self.shared.metrics)).await;
             }
             if self.has_work() || self.moved as usize >= CLIENT_TURN_BYTES {
                 // A socket that is always ready would keep this thread for itself: no task or timer would run.
@@ -411,7 +416,7 @@ impl ConnectionTask {
         match self.shared.resources.memory.pressure() {
             _ if reading != Reading::Open => 0,
             _ if is_stranger => UNAUTHENTICATED_BYTES_MAX.saturating_sub(self.input.len()).max(1),
-            Pressure::None => CLIENT_READ_BYTES,
+            Pressure::None => self.reserved.read_bytes(&self.input).unwrap_or(CLIENT_READ_BYTES),
             Pressure::High | Pressure::Full => PRESSED_READ_BYTES,
         }
     }
@@ -732,7 +737,7 @@ impl ConnectionTask {
         }
     }
 
-    async fn carry_out(&mut self) {
+    async fn carry_out(&mut self) -> Option<Box<GiveWay>> {
         if let Some(login) = self.out.get().login.take() {
             self.login.begin(*login, self.shared.clone());
         }
@@ -765,7 +770,7 @@ impl ConnectionTask {
         if let Some(trace) = &mut self.trace {
             trace.leaving(self.out.get(), self.shared.clock.now());
         }
-        self.shared.carry_out(conn, self.out.get(), haste).await;
+        self.shared.carry_out(conn, self.out.get(), haste).await
     }
 
     /// Notes the requests that are about to leave, and says how soon the worker must take them.
@@ -781,11 +786,9 @@ impl ConnectionTask {
 
     /// Writes without waiting what the socket takes.
     fn write_what_fits(&mut self) -> io::Result<()> {
-        let mut takes_more = true;
-        while takes_more && self.client.has_output() {
+        if self.client.has_output() {
             let (output, following) = next_output(&mut self.client);
             let written = self.transport.write_now(output, following)?;
-            takes_more = output.is_empty();
             self.shared.metrics.client_bytes_out.add_len(written);
             self.count_moved(written);
         }
@@ -846,12 +849,8 @@ impl ConnectionTask {
     }
 
     async fn write_rest(&mut self) -> io::Result<()> {
-        while self.client.has_output()
-            && let (output, following @ 1..) = next_output(&mut self.client)
-        {
-            self.transport.turn(0, &mut self.input, output, following).await?;
-        }
-        self.transport.finish(self.client.output()).await
+        let (output, following) = next_output(&mut self.client);
+        self.transport.finish(output, following).await
     }
 
     /// Waits until the session's partition has applied what the client asked for before its DISCONNECT.
@@ -869,11 +868,11 @@ fn limit_unsent(transport: &Transport) {
     }
 }
 
-/// The bytes that the transport is to write next, and how many follow them.
-fn next_output(client: &mut Client) -> (&mut BytesMut, usize) {
-    let (all, piece) = (client.output_bytes(), client.output_piece());
-    let following = all - piece.len();
-    (piece, following)
+/// The bytes that the transport can write, and how many follow them behind a payload that is incomplete.
+fn next_output(client: &mut Client) -> (&mut impl Buf, usize) {
+    let (all, ready) = (client.output_bytes(), client.output_slices());
+    let following = all - ready.remaining();
+    (ready, following)
 }
 
 /// Whether direct deliveries are taken out of the mailbox now.

@@ -32,6 +32,7 @@ use crate::worker::client_settings::ClientSettings;
 use crate::worker::drain::Drain;
 use crate::worker::lease::{Lease, LeaseState};
 use crate::worker::mailbox::Mailbox;
+use crate::worker::pace::GiveWay;
 use crate::worker::router::Router;
 
 /// Shared by all listeners and connections.
@@ -108,26 +109,28 @@ impl ClientContext {
     }
 
     /// Carries out what a connection wants, in the order that keeps promises: subscriptions here, then direct messages,
-    /// then requests to the node.
-    pub async fn carry_out(&self, conn: ConnId, out: &mut ClientOutput, haste: Haste) {
+    /// then requests to the node. Returns how the connection is to give way.
+    pub async fn carry_out(
+        &self,
+        conn: ConnId,
+        out: &mut ClientOutput,
+        haste: Haste,
+    ) -> Option<Box<GiveWay>> {
         if !out.local.is_empty() {
             self.router.apply_local(conn, &mut out.local);
         }
         if let Some(needed) = out.needs_lease.take() {
             self.wait_for_lease(conn, needed);
         }
-        let pause = self.router.deliver_direct(&mut out.direct);
-        self.router.forward(out);
+        let way = self.router.send_direct(out);
         for (reason, count) in out.dropped.drain(..) {
             self.metrics.dropped(reason, count);
         }
         if !out.requests.is_empty() {
-            // Both in a box, or every connection would have room for these futures.
+            // In a box, or every connection would have room for this future.
             Box::pin(self.inbox.post_requests(conn, &mut out.requests, haste)).await;
         }
-        if let Some(pause) = pause {
-            Box::pin(tokio::time::sleep(pause)).await;
-        }
+        way
     }
 
     /// Acknowledgements of a connection wait for the grant of this request for the lease.

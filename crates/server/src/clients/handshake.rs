@@ -211,7 +211,7 @@ mod tests {
         // Kept open: closing with something unread would take back what was sent.
         let _client = client.join().unwrap();
         let mut transport = arriving?;
-        let (mut input, mut output) = (Default::default(), Default::default());
+        let (mut input, mut output) = (bytes::BytesMut::new(), bytes::BytesMut::new());
         while transport.turn(CLIENT_READ_BYTES, &mut input, &mut output, 0).await.unwrap().read == 0 {}
         assert_eq!(&input[..], b"\x10", "what follows the handshake is read, and only that");
         Ok(origin)

@@ -11,11 +11,14 @@ use bytes::BytesMut;
 use quorate_codec::announced_len;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::limits::{CLIENT_READ_BYTES, LARGE_PACKET_BYTES};
+use crate::limits::{CLIENT_READ_BYTES, LARGE_PACKET_BYTES, LARGE_READ_BYTES_MAX};
 use crate::net::read_buffer;
 
 /// Bytes of a permit.
 const UNIT_BYTES: usize = 4096;
+
+/// So much of a packet tells its length.
+const FIXED_HEADER_BYTES_MAX: usize = 5;
 
 /// The room of all connections.
 pub struct LargePackets {
@@ -61,6 +64,12 @@ impl Reserved {
         self.0.as_deref().is_some_and(|(_, permits)| permits.semaphore().available_permits() == 0)
     }
 
+    /// How much to read at once of the packet that has room. The read ends just behind it, because the start of the next one is copied.
+    pub fn read_bytes(&self, input: &[u8]) -> Option<usize> {
+        let missing = self.0.as_deref()?.0.checked_sub(input.len()).filter(|missing| *missing > 0)?;
+        Some((missing + FIXED_HEADER_BYTES_MAX).min(LARGE_READ_BYTES_MAX))
+    }
+
     /// Grows `input` to the reserved size, and a last read beyond it. Growing with each read would copy the packet twice.
     pub fn allocate(&self, input: &mut BytesMut) {
         let Some((bytes, _)) = self.0.as_deref() else { return };
@@ -89,6 +98,9 @@ mod tests {
         let bytes = first.lacks(&publish(1_500_000)).expect("it is large");
         large.reserve(bytes, &mut first).await;
         assert_eq!(first.lacks(&publish(1_500_000)), None);
+        assert_eq!(first.read_bytes(&[]), Some(LARGE_READ_BYTES_MAX));
+        assert_eq!(first.read_bytes(&vec![0; bytes - 100]), Some(100 + FIXED_HEADER_BYTES_MAX));
+        assert_eq!([first.read_bytes(&vec![0; bytes]), second.read_bytes(&[])], [None, None]);
         let other = second.lacks(&publish(1_000_000)).expect("it is large");
         tokio::select! {
             biased;

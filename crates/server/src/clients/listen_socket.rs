@@ -196,7 +196,7 @@ mod tests {
             socket.shut();
         }
         for (client, accepted) in &mut earlier {
-            assert_eq!(accepted.try_write(b"x").unwrap(), 1);
+            assert_eq!(tokio::io::AsyncWriteExt::write(accepted, b"x").await.unwrap(), 1);
             client.read_exact(&mut [0]).unwrap();
             client.write_all(b"y").unwrap();
         }

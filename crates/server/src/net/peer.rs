@@ -427,8 +427,27 @@ impl Links {
 
     /// Queues a message on the routing link; it waits there while the link is down. False: the queue is full.
     pub fn forward(&self, to: NodeId, encode: impl FnOnce(&mut FrameQueue)) -> bool {
-        self.peers.read().get(&to).is_some_and(|peer| {
-            let queued = peer.routing.push(Urgency::Plain, encode);
+        self.queue_routed(to, Urgency::Plain, [encode]) == 1
+    }
+
+    /// The same for several messages. Returns how many were queued.
+    pub fn forward_all(&self, to: NodeId, all: impl Iterator<Item = impl FnOnce(&mut FrameQueue)>) -> usize {
+        self.queue_routed(to, Urgency::Plain, all)
+    }
+
+    /// As [`Links::forward`], but ahead of what is queued, for a message that may be lost.
+    pub fn forward_first(&self, to: NodeId, encode: impl FnOnce(&mut FrameQueue)) {
+        self.queue_routed(to, Urgency::Urgent, [encode]);
+    }
+
+    fn queue_routed(
+        &self,
+        to: NodeId,
+        urgency: Urgency,
+        all: impl IntoIterator<Item = impl FnOnce(&mut FrameQueue)>,
+    ) -> usize {
+        self.peers.read().get(&to).map_or(0, |peer| {
+            let queued = all.into_iter().map(|encode| usize::from(peer.routing.push(urgency, encode))).sum();
             peer.routing.wake_writer();
             queued
         })

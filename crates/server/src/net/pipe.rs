@@ -1,13 +1,13 @@
 //! The transport of a client that lives in this process: whole packets through memory.
 //!
 //! Owns: both ends. Does not: understand the bytes.
-//! Invariants: a packet arrives whole and is not copied; the connection notices that the client's end is gone even while it
+//! Invariants: a packet of the client arrives whole and is not copied; the connection notices that the client's end is gone even while it
 //! reads nothing.
 //! Limits: `PIPE_ITEMS_MAX`.
 
 use std::io;
 
-use bytes::BytesMut;
+use bytes::{Buf, BufMut, BytesMut};
 use quorate_codec::ReasonCode;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
@@ -52,9 +52,9 @@ impl Pipe {
         &mut self,
         read: usize,
         input: &mut BytesMut,
-        output: &mut BytesMut,
+        output: &mut impl Buf,
     ) -> io::Result<Progress> {
-        if !output.is_empty() {
+        if output.has_remaining() {
             return Ok(Progress { written: self.write_now(output)?, ..Progress::default() });
         }
         if self.has_ended {
@@ -71,9 +71,10 @@ impl Pipe {
     }
 
     /// Hands over all of `output`. If the client has gone, it is discarded.
-    pub fn write_now(&mut self, output: &mut BytesMut) -> io::Result<usize> {
-        let written = output.len();
-        match self.said.try_send(Said::Bytes(output.split())) {
+    pub fn write_now(&mut self, output: &mut impl Buf) -> io::Result<usize> {
+        let (written, mut packets) = (output.remaining(), BytesMut::new());
+        packets.put(output);
+        match self.said.try_send(Said::Bytes(packets)) {
             Ok(()) | Err(TrySendError::Closed(_)) => Ok(written),
             Err(TrySendError::Full(_)) => Err(io::Error::other("the client does not take its answers")),
         }

@@ -5,10 +5,11 @@
 
 use std::cell::RefCell;
 use std::io;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 
-use tokio::io::{AsyncRead, ReadBuf};
+use bytes::{BufMut, BytesMut};
+use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 
 use crate::limits::CLIENT_READ_BYTES;
 use crate::net::socket::Socket;
@@ -31,6 +32,20 @@ pub(super) fn poll_read(
         take(part.filled());
         polled.map_ok(|()| part.filled().len())
     })
+}
+
+/// As [`poll_read`], appending to `input`. If that has room already, as for a large packet, the bytes go there directly.
+pub(super) fn poll_append(
+    stream: &mut (impl AsyncRead + Unpin),
+    cx: &mut Context<'_>,
+    bytes: usize,
+    input: &mut BytesMut,
+) -> Poll<io::Result<usize>> {
+    if input.capacity() - input.len() >= bytes {
+        pin!(stream.read_buf(&mut input.limit(bytes))).poll(cx)
+    } else {
+        poll_read(stream, cx, bytes, |read| input.extend_from_slice(read))
+    }
 }
 
 /// Reads without waiting, and gives only the number of bytes.

@@ -4,7 +4,7 @@
 //! Invariants: every method may be cancelled without loss; a transport is as small as a TCP socket, whatever it is.
 
 use std::future::poll_fn;
-use std::io;
+use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
@@ -13,6 +13,7 @@ use futures_util::future::Either::{Left, Right};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio_rustls::server::TlsStream;
 
+use crate::limits::CLIENT_WRITE_SLICES_MAX;
 use crate::net::pipe::Pipe;
 use crate::net::scratch;
 use crate::net::socket::{Carrier, Metered, Progress, Socket};
@@ -44,7 +45,7 @@ impl Transport {
         &mut self,
         read: usize,
         input: &mut BytesMut,
-        output: &mut BytesMut,
+        output: &mut impl Buf,
         following: usize,
     ) -> impl Future<Output = io::Result<Progress>> + Unpin {
         match self {
@@ -60,10 +61,10 @@ impl Transport {
         }
     }
 
-    /// Writes what the socket takes at once. For `following`, see [`Transport::turn`].
-    pub fn write_now(&mut self, output: &mut BytesMut, following: usize) -> io::Result<usize> {
+    /// Writes what the socket takes at once. Nobody is woken when it takes more. For `following`, see [`Transport::turn`].
+    pub fn write_now(&mut self, output: &mut impl Buf, following: usize) -> io::Result<usize> {
         match self {
-            Transport::Plain(socket) => write_plain(socket, output),
+            Transport::Plain(socket) => write_ready(socket, &mut Context::from_waker(Waker::noop()), output),
             Transport::Tls(tls) => tls.write_now(output),
             Transport::WebSocket(socket) => socket.write_now(output, following),
             Transport::Pipe(pipe) => pipe.write_now(output),
@@ -71,7 +72,7 @@ impl Transport {
     }
 
     /// Writes all of `output` and ends the stream in the words of each layer: TLS and WebSocket say it, and the socket is shut for writing.
-    pub async fn finish(&mut self, output: &mut BytesMut) -> io::Result<()> {
+    pub async fn finish(&mut self, output: &mut impl Buf, following: usize) -> io::Result<()> {
         match self {
             Transport::Plain(socket) => {
                 socket.write_all_buf(output).await?;
@@ -81,7 +82,7 @@ impl Transport {
                 tls.stream.write_all_buf(output).await?;
                 tls.stream.shutdown().await
             }
-            Transport::WebSocket(socket) => socket.finish(output).await,
+            Transport::WebSocket(socket) => socket.finish(output, following).await,
             Transport::Pipe(pipe) => pipe.write_now(output).map(drop),
         }
     }
@@ -152,12 +153,11 @@ impl Tls {
         cx: &mut Context<'_>,
         read: usize,
         input: &mut BytesMut,
-        output: &mut BytesMut,
+        output: &mut impl Buf,
     ) -> Poll<io::Result<Progress>> {
         let mut progress = Progress { written: self.poll_write(cx, output)?, ..Progress::default() };
         while !progress.ended && progress.read < read {
-            let append = |bytes: &[u8]| input.extend_from_slice(bytes);
-            match scratch::poll_read(&mut self.stream, cx, read - progress.read, append) {
+            match scratch::poll_append(&mut self.stream, cx, read - progress.read, input) {
                 Poll::Pending => break,
                 Poll::Ready(Ok(0)) => progress.ended = true,
                 Poll::Ready(Ok(count)) => progress.read += count,
@@ -173,25 +173,15 @@ impl Tls {
     }
 
     /// Whoever calls this polls the stream again before waiting: nobody is woken by it.
-    fn write_now(&mut self, output: &mut BytesMut) -> io::Result<usize> {
+    fn write_now(&mut self, output: &mut impl Buf) -> io::Result<usize> {
         self.poll_write(&mut Context::from_waker(Waker::noop()), output)
     }
 
     /// Hands over what TLS takes, and sees to it that it leaves.
-    fn poll_write(&mut self, cx: &mut Context<'_>, output: &mut BytesMut) -> io::Result<usize> {
-        let mut written = 0;
-        while !output.is_empty() {
-            match Pin::new(&mut self.stream).poll_write(cx, output) {
-                Poll::Pending => return Ok(written),
-                Poll::Ready(count) => {
-                    let count = count?;
-                    output.advance(count);
-                    written += count;
-                    self.flushing = true;
-                }
-            }
-        }
-        if self.flushing && Pin::new(&mut self.stream).poll_flush(cx)?.is_ready() {
+    fn poll_write(&mut self, cx: &mut Context<'_>, output: &mut impl Buf) -> io::Result<usize> {
+        let written = write_ready(&mut self.stream, cx, output)?;
+        self.flushing |= written > 0;
+        if self.flushing && !output.has_remaining() && Pin::new(&mut self.stream).poll_flush(cx)?.is_ready() {
             self.flushing = false;
         }
         Ok(written)
@@ -203,37 +193,49 @@ fn poll_plain(
     cx: &mut Context<'_>,
     read: usize,
     input: &mut BytesMut,
-    output: &mut BytesMut,
+    output: &mut impl Buf,
 ) -> Poll<io::Result<Progress>> {
     let mut progress = Progress::default();
     if read > 0
-        && let Poll::Ready(count) =
-            scratch::poll_read(socket, cx, read, |bytes| input.extend_from_slice(bytes))?
+        && let Poll::Ready(count) = scratch::poll_append(socket, cx, read, input)?
     {
         (progress.read, progress.ended) = (count, count == 0);
     }
-    if !output.is_empty()
-        && let Poll::Ready(count) = Pin::new(socket).poll_write(cx, output)?
-    {
-        output.advance(count);
-        progress.written = count;
-    }
+    progress.written = write_ready(socket, cx, output)?;
     if progress == Progress::default() { Poll::Pending } else { Poll::Ready(Ok(progress)) }
 }
 
-fn write_plain(socket: &Socket, output: &mut BytesMut) -> io::Result<usize> {
-    let mut written = 0;
-    while !output.is_empty() {
-        match socket.try_write(output) {
-            Ok(count) => {
-                output.advance(count);
-                written += count;
-            }
-            Err(error) if would_block(&error) => break,
-            Err(error) => return Err(error),
+/// Writes until all is gone or the stream takes no more, and returns how much that was.
+fn write_ready(
+    stream: &mut (impl AsyncWrite + Unpin),
+    cx: &mut Context<'_>,
+    output: &mut impl Buf,
+) -> io::Result<usize> {
+    let before = output.remaining();
+    while output.has_remaining()
+        && let Poll::Ready(count) = poll_write(Pin::new(stream), cx, output)?
+    {
+        if count == 0 {
+            return Err(io::ErrorKind::WriteZero.into());
         }
+        output.advance(count);
     }
-    Ok(written)
+    Ok(before - output.remaining())
+}
+
+fn poll_write(
+    stream: Pin<&mut impl AsyncWrite>,
+    cx: &mut Context<'_>,
+    output: &impl Buf,
+) -> Poll<io::Result<usize>> {
+    let first = output.chunk();
+    if first.len() == output.remaining() {
+        // `send` is cheaper than `writev`.
+        return stream.poll_write(cx, first);
+    }
+    let mut slices = [IoSlice::new(&[]); CLIENT_WRITE_SLICES_MAX];
+    let count = output.chunks_vectored(&mut slices);
+    stream.poll_write_vectored(cx, slices.split_at(count).0)
 }
 
 /// Reads what has come and forgets it. Gives how much it was: 0 at the end, `None` when nothing is there.

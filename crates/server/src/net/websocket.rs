@@ -13,7 +13,7 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker, ready};
 
-use bytes::BytesMut;
+use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 
@@ -74,13 +74,13 @@ impl WebSocket {
         cx: &mut Context<'_>,
         read: usize,
         input: &mut BytesMut,
-        output: &mut BytesMut,
+        output: &mut impl Buf,
         following: usize,
     ) -> Poll<io::Result<Progress>> {
-        let (had, waiting) = (input.len(), output.len());
+        let (had, waiting) = (input.len(), output.remaining());
         let ended = read > 0 && self.read(cx, read, input);
         let _all_or_some = self.poll_write(cx, output, following)?;
-        let progress = Progress { read: input.len() - had, written: waiting - output.len(), ended };
+        let progress = Progress { read: input.len() - had, written: waiting - output.remaining(), ended };
         if progress == Progress::default() && !self.outgrows() {
             Poll::Pending
         } else {
@@ -89,15 +89,15 @@ impl WebSocket {
     }
 
     /// See [`super::transport::Transport::write_now`].
-    pub fn write_now(&mut self, output: &mut BytesMut, following: usize) -> io::Result<usize> {
-        let waiting = output.len();
+    pub fn write_now(&mut self, output: &mut impl Buf, following: usize) -> io::Result<usize> {
+        let waiting = output.remaining();
         let _all_or_some = self.poll_write(&mut Context::from_waker(Waker::noop()), output, following)?;
-        Ok(waiting - output.len())
+        Ok(waiting - output.remaining())
     }
 
     /// See [`super::transport::Transport::finish`].
-    pub async fn finish(&mut self, output: &mut BytesMut) -> io::Result<()> {
-        poll_fn(|cx| self.poll_write(cx, output, 0)).await?;
+    pub async fn finish(&mut self, output: &mut impl Buf, following: usize) -> io::Result<()> {
+        poll_fn(|cx| self.poll_write(cx, output, following)).await?;
         self.encoder.close(self.decoder.closed().unwrap_or(&close_body(CloseCode::Normal)));
         poll_fn(|cx| self.poll_write(cx, output, 0)).await?;
         self.stream.shutdown().await
@@ -131,7 +131,7 @@ impl WebSocket {
     fn poll_write(
         &mut self,
         cx: &mut Context<'_>,
-        output: &mut BytesMut,
+        output: &mut impl Buf,
         following: usize,
     ) -> Poll<io::Result<()>> {
         while let Some(bytes) = self.encoder.next(output, following) {

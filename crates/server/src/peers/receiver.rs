@@ -30,7 +30,8 @@ use crate::status::diagnostics::Diagnostics;
 use crate::status::events::NodeEvent;
 use crate::status::figures::Figures;
 use crate::status::metrics::Metrics;
-use crate::worker::router::Router;
+use crate::worker::pace::LINK;
+use crate::worker::router::{PacedLink, Router};
 
 /// The parts of a running node that messages from peers reach.
 pub struct PeerContext {
@@ -140,6 +141,12 @@ impl PeerReceiver {
                     Ok(PeerMessage::Mark { conn, number }) => {
                         answers.push(PeerMessage::MarkAnswer { conn, number });
                     }
+                    Ok(PeerMessage::MarkAnswer { conn: LINK, number }) => {
+                        context.router.with_pace(peer, |pace, now| pace.answer(number, now));
+                    }
+                    Ok(PeerMessage::GiveWay(pauses)) => {
+                        context.router.with_pace(peer, |pace, now| pace.press(&pauses, now));
+                    }
                     Ok(PeerMessage::MarkAnswer { conn, number }) => {
                         drop(routing);
                         if context.router.routing.write().mark_answered(conn, number, peer) {
@@ -164,14 +171,18 @@ impl PeerReceiver {
             }
         }
         context.router.marks_answered(marked);
-        // The link carries what is for others too: it gives way to nobody.
-        let _pause = context.router.deliver_direct(&mut deliveries);
+        context.router.deliver_forwarded(peer, &mut deliveries);
         flushed.into_iter().for_each(|answer| self.inbox.report(Event::Peer(peer, answer)));
         // Who gets the answer may rely on what came before the mark being with its receivers.
         if let Some(links) = &context.links {
             for answer in answers {
-                // When there is no room for it, the other side asks again.
-                links.forward(peer, |out| answer.encode(out));
+                if matches!(answer, PeerMessage::MarkAnswer { conn: LINK, .. }) {
+                    // It says nothing about the messages in this direction, and publishers wait for it.
+                    links.forward_first(peer, |out| answer.encode(out));
+                } else {
+                    // When there is no room for it, the other side asks again.
+                    links.forward(peer, |out| answer.encode(out));
+                }
             }
         }
         true
@@ -191,6 +202,7 @@ impl PeerReceiver {
                     | PeerMessage::ForwardShared { .. }
                     | PeerMessage::Mark { .. }
                     | PeerMessage::MarkAnswer { .. }
+                    | PeerMessage::GiveWay(_)
                     | PeerMessage::Counters { .. }
                     | PeerMessage::Inquiry { .. }
                     | PeerMessage::InquiryAnswer { .. },
@@ -215,6 +227,8 @@ impl LinkReceiver for PeerReceiver {
         mut incoming: Incoming<'a>,
     ) -> BoxFuture<'a, PeerError> {
         Box::pin(async move {
+            let context = self.context.get().and_then(Weak::upgrade).filter(|_| link == LinkKind::Routing);
+            let _paced = context.map(|context| PacedLink::open(context.router.clone(), peer));
             loop {
                 let frames = match incoming.frames().await {
                     Ok(frames) => frames,

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64};
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use quorate_config::Config;
 use quorate_node::routing::Routing;
 use quorate_state::{NodeId, SessionLimits};
@@ -281,6 +281,7 @@ fn router(booted: &Booted, clock: Clock) -> Router {
         metrics: booted.metrics.clone(),
         routing: RwLock::new(Routing::new(node, partitions)),
         system: RwLock::default(),
+        paces: Mutex::default(),
         partitions,
         mailboxes: Mailboxes::new(booted.budget.mailbox_bytes(), booted.budget.mailboxes_bytes()),
         level: AtomicU32::new(0),

@@ -165,6 +165,10 @@ pub struct Metrics {
     pub deliveries_retained: Counter,
     /// Times that deliveries waited until a connection had written its earlier ones.
     pub delivery_pauses: Counter,
+    /// Times that a publisher paused for a mailbox.
+    pub client_pauses: Counter,
+    /// Times that a publisher waited for a routing link.
+    pub client_link_waits: Counter,
     /// Direct messages forwarded to other nodes.
     pub forwards_out: Counter,
     /// Direct messages that came from other nodes.
@@ -445,7 +449,7 @@ impl Metrics {
         text.by(&catalog::CERTIFICATE_RELOADS, reloads.map(|(result, c)| (result, c.value())));
     }
 
-    fn counters(&self) -> [(Metric, &Counter); 37] {
+    fn counters(&self) -> [(Metric, &Counter); 39] {
         [
             (catalog::CONNECTIONS_ACCEPTED, &self.connections_accepted),
             (catalog::CONNECTIONS_CLOSED, &self.connections_closed),
@@ -461,6 +465,8 @@ impl Metrics {
             (catalog::PUBLISHES_DURABLE, &self.publishes_durable),
             (catalog::PUBLISHES_APPLIED, &self.publishes_applied),
             (catalog::DELIVERY_PAUSES, &self.delivery_pauses),
+            (catalog::CLIENT_PAUSES, &self.client_pauses),
+            (catalog::CLIENT_LINK_WAITS, &self.client_link_waits),
             (catalog::ACKNOWLEDGEMENTS, &self.acknowledgements),
             (catalog::FORWARDS_OUT, &self.forwards_out),
             (catalog::FORWARDS_IN, &self.forwards_in),

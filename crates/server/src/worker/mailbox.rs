@@ -3,7 +3,7 @@
 //! Owns: [`Mailbox`] (one per connection) and [`Mailboxes`] (all of this node). Does not: know what the events mean.
 //! Invariants: events of the node are never dropped and stay in order; so do direct deliveries, unless dropped.
 //! Limits: `MAILBOX_DIRECT_MESSAGES_MAX` and `MAILBOX_DIRECT_BYTES_MAX` for direct deliveries, or their share of the memory and, when
-//! all of them hold much, `MAILBOX_PRESSED_BYTES`: they are dropped and counted when full, and from half full on hold up the publisher a little while the receiver makes progress; events are
+//! all of them hold much, `MAILBOX_PRESSED_BYTES`: they are dropped and counted when full, and from a quarter full on hold up the publisher a little while the receiver makes progress; events are
 //! bounded by the windows of the connection.
 
 use std::collections::HashMap;
@@ -20,8 +20,9 @@ use quorate_node::limits::QUEUED_COPY_BYTES_MAX;
 use quorate_state::ConnId;
 
 use crate::limits::{
-    MAILBOX_DIRECT_BYTES_MAX, MAILBOX_DIRECT_MESSAGES_MAX, MAILBOX_PRESSED_BYTES, MAILBOX_UNCOPIED_MAX,
-    PRESSED_MESSAGE_TIME, PUBLISHER_GIVES_WAY, PUBLISHER_GIVES_WAY_MAX, RECEIVER_STANDS_STILL,
+    MAILBOX_DIRECT_BYTES_MAX, MAILBOX_DIRECT_MESSAGES_MAX, MAILBOX_PRESSED_BYTES, MAILBOX_PRESSES_FROM_PART,
+    MAILBOX_UNCOPIED_MAX, PRESSED_MESSAGE_BYTES, PRESSED_MESSAGE_TIME, PUBLISHER_GIVES_WAY,
+    PUBLISHER_GIVES_WAY_MAX, RECEIVER_STANDS_STILL,
 };
 
 /// What waits for one connection.
@@ -79,12 +80,12 @@ impl Drop for Mailbox {
 }
 
 /// What came of putting direct deliveries in.
-#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Pushed {
     /// Dropped, because a mailbox was full.
     pub dropped: u64,
-    /// How long the publisher gives way, if a mailbox is half full and its connection makes progress.
-    pub pause: Option<Duration>,
+    /// Publishers that are to give way, and for how long, because a mailbox is backed up and its connection makes progress.
+    pub pauses: Vec<(u64, Duration)>,
 }
 
 #[derive(Default)]
@@ -107,8 +108,31 @@ struct Direct {
 }
 
 impl Direct {
-    /// Puts the publisher of so many messages behind those that give way already; how long it waits.
-    fn pause_for(&mut self, messages: u32, now: Duration) -> Duration {
+    /// False if there is no room.
+    fn push(&mut self, mut delivery: DirectDelivery, bytes_max: usize) -> bool {
+        let bytes = direct_bytes(&delivery);
+        // While there is room at all, one message is never too large: it would never come.
+        let alone = self.deliveries.is_empty() && bytes_max > MAILBOX_PRESSED_BYTES;
+        let fits = alone || self.bytes.saturating_add(bytes) <= bytes_max;
+        if self.deliveries.len() >= MAILBOX_DIRECT_MESSAGES_MAX || !fits {
+            return false;
+        }
+        if self.deliveries.len() >= MAILBOX_UNCOPIED_MAX {
+            delivery.compact();
+        }
+        self.bytes += bytes;
+        self.deliveries.push(delivery);
+        true
+    }
+
+    fn is_backed_up(&self, bytes_max: usize) -> bool {
+        self.deliveries.len() >= MAILBOX_DIRECT_MESSAGES_MAX / MAILBOX_PRESSES_FROM_PART
+            || self.bytes >= bytes_max / MAILBOX_PRESSES_FROM_PART
+    }
+
+    /// Puts the publisher of so many messages and bytes behind those that give way already; how long it waits.
+    fn pause_for(&mut self, (messages, bytes): (usize, usize), now: Duration) -> Duration {
+        let messages = u32::try_from(messages.max(bytes / PRESSED_MESSAGE_BYTES)).unwrap_or(u32::MAX);
         let until = self.paused_until.time().unwrap_or(now).max(now) + PRESSED_MESSAGE_TIME * messages;
         let until = until.min(now + PUBLISHER_GIVES_WAY_MAX);
         self.paused_until = Deadline::at(until);
@@ -136,37 +160,37 @@ impl Mailbox {
     }
 
     /// Puts direct deliveries in.
-    pub fn push_direct(&self, deliveries: impl Iterator<Item = DirectDelivery>, now: Duration) -> Pushed {
-        let (mut messages, mut dropped) = (0, 0);
+    pub fn push_direct(
+        &self,
+        deliveries: impl Iterator<Item = DirectDelivery>,
+        pushed: &mut Pushed,
+        now: Duration,
+    ) {
+        let (mut turn, mut dropped) = ((0, 0), 0);
         let bytes_max = self.room.bytes_max();
+        let progress = Duration::from_millis(self.progress_ms.load(Ordering::Relaxed));
+        let makes_progress = now.saturating_sub(progress) < RECEIVER_STANDS_STILL;
         let mut content = self.content.lock();
         let direct = content.direct.get_or_insert_default();
         let before = direct.bytes;
-        for mut delivery in deliveries {
-            messages += 1;
-            let bytes = direct_bytes(&delivery);
-            // While there is room at all, one message is never too large: it would never come.
-            let alone = direct.deliveries.is_empty() && bytes_max > MAILBOX_PRESSED_BYTES;
-            let fits = alone || direct.bytes.saturating_add(bytes) <= bytes_max;
-            if direct.deliveries.len() >= MAILBOX_DIRECT_MESSAGES_MAX || !fits {
-                dropped += 1;
-                continue;
+        let publisher_of = |delivery: &DirectDelivery| delivery.message.message.publisher;
+        let mut deliveries = deliveries.peekable();
+        while let Some(delivery) = deliveries.next() {
+            let publisher = publisher_of(&delivery);
+            turn = (turn.0 + 1, turn.1 + delivery.message.bytes());
+            dropped += u64::from(!direct.push(delivery, bytes_max));
+            // A link brings the turns of several publishers together.
+            if deliveries.peek().is_none_or(|next| publisher_of(next) != publisher) {
+                let turn = std::mem::take(&mut turn);
+                if makes_progress && direct.is_backed_up(bytes_max) {
+                    pushed.pauses.push((publisher, direct.pause_for(turn, now)));
+                }
             }
-            if direct.deliveries.len() >= MAILBOX_UNCOPIED_MAX {
-                delivery.compact();
-            }
-            direct.bytes += bytes;
-            direct.deliveries.push(delivery);
         }
-        let half = direct.deliveries.len() * 2 >= MAILBOX_DIRECT_MESSAGES_MAX
-            || direct.bytes.saturating_mul(2) >= bytes_max;
         self.room.held_bytes.fetch_add(direct.bytes - before, Ordering::Relaxed);
-        let progress = Duration::from_millis(self.progress_ms.load(Ordering::Relaxed));
-        let is_pressed = half && now.saturating_sub(progress) < RECEIVER_STANDS_STILL;
-        let pause = is_pressed.then(|| direct.pause_for(messages, now));
         direct.dropped += dropped;
+        pushed.dropped += dropped;
         self.announce(content);
-        Pushed { dropped, pause }
     }
 
     /// The client has published.
@@ -355,11 +379,7 @@ impl Mailboxes {
             });
             let run = std::iter::once(first).chain(rest);
             match self.of(conn) {
-                Some(mailbox) => {
-                    let pushed = mailbox.push_direct(run, now);
-                    all.dropped += pushed.dropped;
-                    all.pause = all.pause.max(pushed.pause);
-                }
+                Some(mailbox) => mailbox.push_direct(run, &mut all, now),
                 None => run.for_each(drop),
             }
         }
@@ -382,13 +402,27 @@ mod tests {
         ClientEvent::Close(ReasonCode::from_value(reason).unwrap())
     }
 
+    fn push(mailbox: &Mailbox, count: usize, now: Duration) -> Pushed {
+        push_all(mailbox, std::iter::repeat_with(direct).take(count), now)
+    }
+
+    fn push_all(mailbox: &Mailbox, all: impl Iterator<Item = DirectDelivery>, now: Duration) -> Pushed {
+        let mut pushed = Pushed::default();
+        mailbox.push_direct(all, &mut pushed, now);
+        pushed
+    }
+
     fn direct() -> DirectDelivery {
+        direct_from(0)
+    }
+
+    fn direct_from(publisher: u64) -> DirectDelivery {
         let message = quorate_state::Message {
             topic: quorate_codec::TopicName::new(quorate_codec::Text::from_static("t")).unwrap(),
             qos: quorate_codec::QoS::AtLeastOnce,
             retain: false,
             expiry_s: None,
-            publisher: 0,
+            publisher,
             properties: bytes::Bytes::new(),
             payload: bytes::Bytes::new(),
         };
@@ -415,7 +449,7 @@ mod tests {
         let has_news = || mailbox.poll_arrival(&mut Context::from_waker(&waker)).is_ready();
         let arrivals: [&dyn Fn(); 3] = [
             &|| mailbox.push_events([ClientEvent::Ended].into_iter()),
-            &|| assert_eq!(mailbox.push_direct([direct()].into_iter(), Duration::ZERO).dropped, 0),
+            &|| assert_eq!(push(&mailbox, 1, Duration::ZERO).dropped, 0),
             &|| mailboxes.shards().for_each(|shard| mailboxes.nudge(shard)),
         ];
         for arrive in arrivals {
@@ -445,17 +479,17 @@ mod tests {
     }
 
     #[test]
-    fn half_full_mailbox_presses_while_its_connection_makes_progress() {
+    fn backed_up_mailbox_presses_while_its_connection_makes_progress() {
         let mailbox = Mailbox::default();
         let now = Duration::from_secs(10);
-        let push = |count, now| mailbox.push_direct(std::iter::repeat_with(direct).take(count), now);
+        let push = |count, now| push(&mailbox, count, now);
         mailbox.progressed(now);
-        assert_eq!(push(10, now), Pushed::default());
         let most = MAILBOX_DIRECT_MESSAGES_MAX;
-        assert_eq!(push(most / 2, now), Pushed { dropped: 0, pause: Some(PUBLISHER_GIVES_WAY_MAX) });
+        assert_eq!(push(most / MAILBOX_PRESSES_FROM_PART - 1, now), Pushed::default());
+        assert_eq!(push(most / 2, now), Pushed { dropped: 0, pauses: vec![(0, PUBLISHER_GIVES_WAY_MAX)] });
         assert_eq!(
-            push(1, now + RECEIVER_STANDS_STILL).pause,
-            None,
+            push(1, now + RECEIVER_STANDS_STILL).pauses,
+            [],
             "nobody gives way to one that stands still"
         );
         assert!(push(most, now).dropped > 0);
@@ -464,12 +498,31 @@ mod tests {
     }
 
     #[test]
+    fn of_a_links_publishers_only_those_that_fill_a_mailbox_are_named() {
+        let (mailboxes, now) = (Mailboxes::default(), Duration::from_secs(10));
+        let ((slow, mailbox), (other, quick)) = (mailboxes.open(), mailboxes.open());
+        push(&mailbox, MAILBOX_DIRECT_MESSAGES_MAX / 2, now);
+        [mailbox, quick].iter().for_each(|mailbox| mailbox.progressed(now));
+        let turns = [(slow, 7, 1000), (other, 8, 1000), (slow, 9, 1)];
+        let deliveries = turns.map(|(conn, publisher, count)| vec![(conn, direct_from(publisher)); count]);
+        let pauses = mailboxes.deliver_direct(&mut deliveries.concat(), now).pauses;
+        assert_eq!(pauses, [(7, PRESSED_MESSAGE_TIME * 1000), (9, PUBLISHER_GIVES_WAY)]);
+    }
+
+    #[test]
     fn many_publishers_take_turns_and_one_with_a_single_message_is_spared() {
         let (mut direct, now) = (Direct::default(), Duration::from_secs(10));
-        let pauses: Vec<u128> = (0..200).map(|_| direct.pause_for(200, now).as_millis()).collect();
+        let pauses: Vec<u128> = (0..200).map(|_| direct.pause_for((200, 0), now).as_millis()).collect();
         assert_eq!([pauses[0], pauses[9], pauses[49], pauses[199]], [2, 10, 50, 100]);
-        assert_eq!(direct.pause_for(1, now), PUBLISHER_GIVES_WAY);
-        assert_eq!(direct.pause_for(200, now + PUBLISHER_GIVES_WAY_MAX), PUBLISHER_GIVES_WAY);
+        assert_eq!(direct.pause_for((1, 0), now), PUBLISHER_GIVES_WAY);
+        assert_eq!(direct.pause_for((200, 0), now + PUBLISHER_GIVES_WAY_MAX), PUBLISHER_GIVES_WAY);
+    }
+
+    #[test]
+    fn large_message_counts_by_its_size() {
+        let (mut direct, now) = (Direct::default(), Duration::from_secs(10));
+        let pauses = [(); 2].map(|()| direct.pause_for((1, 1000 * PRESSED_MESSAGE_BYTES), now));
+        assert_eq!(pauses, [PRESSED_MESSAGE_TIME * 1000, PRESSED_MESSAGE_TIME * 2000]);
     }
 
     #[test]
@@ -480,7 +533,7 @@ mod tests {
         let now = Duration::from_secs(1);
         let fill = |mailbox: &Mailbox| {
             let count = MAILBOX_PRESSED_BYTES * 2 / bytes + 10;
-            mailbox.push_direct(std::iter::repeat_with(direct).take(count), now);
+            push(mailbox, count, now);
             mailbox.content.lock().direct.as_ref().map_or(0, |direct| direct.bytes) / bytes
         };
         let opened: Vec<_> = (0..8).map(|_| mailboxes.open()).collect();
@@ -489,7 +542,7 @@ mod tests {
         assert_eq!(held[..4], [each; 4]);
         assert_eq!(held[7], pressed, "{held:?}");
         let (_, keeps_up) = mailboxes.open();
-        let pushed = keeps_up.push_direct(std::iter::repeat_with(direct).take(10), now);
+        let pushed = push(&keeps_up, 10, now);
         assert_eq!(pushed.dropped, 0);
         for (conn, mailbox) in opened {
             mailboxes.close(conn);
@@ -513,10 +566,10 @@ mod tests {
             delivery
         };
         let now = Duration::from_secs(1);
-        let push = || mailbox.push_direct([large(), large()].into_iter(), now).dropped;
+        let push = || push_all(&mailbox, [large(), large()].into_iter(), now).dropped;
         assert_eq!((push(), mailbox.take_direct().len()), (1, 1));
         let (_, pressed) = Mailboxes::new(MAILBOX_PRESSED_BYTES, 0).open();
-        assert_eq!(pressed.push_direct([large()].into_iter(), now).dropped, 1);
+        assert_eq!(push_all(&pressed, [large()].into_iter(), now).dropped, 1);
     }
 
     #[test]
@@ -545,8 +598,8 @@ mod tests {
         let mailboxes = Mailboxes::default();
         let (idle, (waits, mailbox), (lost, full)) = (mailboxes.open(), mailboxes.open(), mailboxes.open());
         let now = Duration::from_secs(1);
-        mailbox.push_direct(std::iter::repeat_with(direct).take(3), now);
-        full.push_direct(std::iter::repeat_with(direct).take(MAILBOX_DIRECT_MESSAGES_MAX + 5), now);
+        push(&mailbox, 3, now);
+        push(&full, MAILBOX_DIRECT_MESSAGES_MAX + 5, now);
         full.take_direct();
         let mut found: Vec<_> = mailboxes.shards().flat_map(|shard| mailboxes.slow(shard)).collect();
         found.sort();

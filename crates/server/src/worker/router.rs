@@ -1,20 +1,22 @@
 //! The route table and direct delivery: the path of messages that bypass the log.
 //!
 //! Owns: [`Router`], and the marks that order direct messages between nodes. Does not: act by itself.
-//! Invariants: no lock is held across an await.
+//! Invariants: no lock is held across an await. See: docs/decisions/0108-publishers-give-way-across-nodes.md.
 
-use std::collections::BTreeSet;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use quorate_node::Event;
 use quorate_node::edge::{ClientEvent, ClientOutput, DirectDelivery, DirectMessage, LocalChange};
+use quorate_node::limits::GIVE_WAY_PUBLISHERS_MAX;
 use quorate_node::peer::PeerMessage;
 use quorate_node::routing::{HAND_OVERS, Routing};
 use quorate_node::system_topics::SystemTopics;
-use quorate_state::control::MARKS_LEVEL;
+use quorate_state::control::{GIVE_WAY_LEVEL, MARKS_LEVEL};
 use quorate_state::{ConnId, NodeId};
 
 use crate::inbox::Inbox;
@@ -23,6 +25,7 @@ use crate::net::peer::Links;
 use crate::process::clock::Clock;
 use crate::status::metrics::Metrics;
 use crate::worker::mailbox::Mailboxes;
+use crate::worker::pace::{GiveWay, LINK, LinkPace};
 
 /// Routes messages to connections on this node and on others. Shared by connections, links and the worker.
 pub struct Router {
@@ -40,6 +43,8 @@ pub struct Router {
     pub routing: RwLock<Routing>,
     /// Current values below `$SYS`.
     pub system: RwLock<SystemTopics>,
+    /// The routing links that are up.
+    pub paces: Mutex<BTreeMap<NodeId, LinkPace>>,
     /// Partitions of the cluster.
     pub partitions: u32,
     /// Mailboxes of the connections.
@@ -95,12 +100,7 @@ impl Router {
 
     /// The nodes among these that answer marks: all, once the level in use knows marks.
     fn marked_nodes(&self, among: impl Fn(&Links) -> Vec<NodeId>) -> BTreeSet<NodeId> {
-        match &self.links {
-            Some(links) if self.level.load(Ordering::Relaxed) >= MARKS_LEVEL => {
-                among(links).into_iter().collect()
-            }
-            _ => BTreeSet::new(),
-        }
+        self.links_at(MARKS_LEVEL).into_iter().flat_map(among).collect()
     }
 
     /// Asks the other nodes whether all that was handed over until now has reached them. False when there is nobody to ask.
@@ -137,39 +137,103 @@ impl Router {
         }
     }
 
-    /// Puts direct deliveries into the mailboxes of their connections. How long their publisher should give way.
-    pub fn deliver_direct(&self, deliveries: &mut Vec<(ConnId, DirectDelivery)>) -> Option<Duration> {
+    /// Puts direct deliveries into the mailboxes of their connections. Returns the publishers that should give way, and for how long.
+    pub fn deliver_direct(&self, deliveries: &mut Vec<(ConnId, DirectDelivery)>) -> Vec<(u64, Duration)> {
         if deliveries.is_empty() {
-            return None;
+            return Vec::new();
         }
         self.metrics.deliveries_direct.add_len(deliveries.len());
         let pushed = self.mailboxes.deliver_direct(deliveries, self.clock.now());
         if pushed.dropped > 0 {
             self.metrics.dropped_mailbox.add(pushed.dropped);
         }
-        pushed.pause
+        pushed.pauses
+    }
+
+    /// The same for messages from a peer. Its link carries those of others too, so only their publishers give way.
+    pub fn deliver_forwarded(&self, from: NodeId, deliveries: &mut Vec<(ConnId, DirectDelivery)>) {
+        let mut pauses = self.deliver_direct(deliveries);
+        if let Some(links) = self.links_at(GIVE_WAY_LEVEL) {
+            // Each mailbox names a publisher, and the longest pause counts.
+            pauses.sort_unstable_by_key(|pause| Reverse(*pause));
+            pauses.dedup_by_key(|(publisher, _)| *publisher);
+            for some in pauses.chunks(GIVE_WAY_PUBLISHERS_MAX) {
+                links.forward_first(from, |out| PeerMessage::GiveWay(some.to_vec()).encode(out));
+            }
+        }
     }
 
     /// Hands a message to the connections that take it directly, here and on other nodes.
     pub fn hand_over(&self, message: &Arc<DirectMessage>) {
         let mut out = ClientOutput::default();
         self.routing.read().hand_over(message, &mut out.direct, &mut out.forwards);
-        self.deliver_direct(&mut out.direct);
-        self.forward(&mut out);
+        let _worker_gives_way_to_nobody = self.send_direct(&mut out);
     }
 
-    /// Sends direct messages to the other nodes that have subscribers.
-    pub fn forward(&self, out: &mut ClientOutput) {
-        let Some(links) = &self.links else {
-            out.forwards.clear();
-            return;
-        };
-        for (node, message) in out.forwards.drain(..) {
-            if links.forward(node, |out| message.encode(out)) {
-                self.metrics.forwards_out.add(1);
-            } else {
-                self.metrics.dropped_link.add(1);
+    /// Sends the direct messages of one publisher's turn to the connections here and to other nodes.
+    pub fn send_direct(&self, out: &mut ClientOutput) -> Option<Box<GiveWay>> {
+        let mut way = GiveWay::default();
+        if let Some(pause) = self.deliver_direct(&mut out.direct).into_iter().map(|(_, pause)| pause).max() {
+            way.pause_until(self.clock.now() + pause);
+        }
+        if let Some(links) = &self.links {
+            // A stable sort: each node gets its messages in order.
+            out.forwards.sort_by_key(|(node, _)| *node);
+            for run in out.forwards.chunk_by(|(left, _), (right, _)| left == right) {
+                self.forward(links, run, &mut way);
             }
         }
+        out.forwards.clear();
+        way.if_needed()
+    }
+
+    /// Sends messages that are all for one node.
+    fn forward(&self, links: &Links, run: &[(NodeId, PeerMessage)], way: &mut GiveWay) {
+        let Some(&(node, _)) = run.first() else { return };
+        let queued =
+            links.forward_all(node, run.iter().map(|(_, message)| |out: &mut _| message.encode(out)));
+        self.metrics.forwards_out.add_len(queued);
+        self.metrics.dropped_link.add_len(run.len() - queued);
+        if self.links_at(MARKS_LEVEL).is_none() {
+            return;
+        }
+        let messages = run.iter().filter_map(|(_, message)| message.forwarded());
+        let (publisher, bytes) =
+            messages.fold((0, 0), |(_, bytes), one| (one.publisher, bytes + one.encoded_len() as u64));
+        let mark = self.with_pace(node, |pace, now| pace.send(publisher, bytes, way, now));
+        if let Some(number) = mark.flatten() {
+            // If there is no room for it, the next one covers these bytes too.
+            links.forward(node, |out| PeerMessage::Mark { conn: LINK, number }.encode(out));
+        }
+    }
+
+    /// Calls `change` if the routing link to this node is up.
+    pub fn with_pace<T>(&self, node: NodeId, change: impl FnOnce(&mut LinkPace, Duration) -> T) -> Option<T> {
+        self.paces.lock().get_mut(&node).map(|pace| change(pace, self.clock.now()))
+    }
+
+    /// The links, once the cluster uses this level.
+    fn links_at(&self, level: u32) -> Option<&Links> {
+        self.links.as_deref().filter(|_| self.level.load(Ordering::Relaxed) >= level)
+    }
+}
+
+/// Publishers give way to a routing link for as long as this lives.
+pub struct PacedLink {
+    router: Arc<Router>,
+    node: NodeId,
+}
+
+impl PacedLink {
+    /// The routing link to a node is up.
+    pub fn open(router: Arc<Router>, node: NodeId) -> PacedLink {
+        router.paces.lock().insert(node, LinkPace::default());
+        PacedLink { router, node }
+    }
+}
+
+impl Drop for PacedLink {
+    fn drop(&mut self) {
+        self.router.paces.lock().remove(&self.node);
     }
 }

@@ -11,6 +11,7 @@ mod cluster;
 mod definitions;
 mod doctor;
 mod folder;
+mod forwarding;
 mod large_message;
 mod listeners;
 mod logins;

@@ -76,7 +76,7 @@ impl Cluster {
         match load {
             Load::Spread(arguments) => result_of(&mut bench(arguments, self.brokers.len())),
             Load::First(arguments) => result_of(&mut bench(arguments, 1)),
-            Load::Lossy(arguments) => result_despite_losses(&mut bench(arguments, 1)),
+            Load::Lossy(arguments) => result_despite_losses(&mut bench(arguments, self.brokers.len())),
             Load::Rest => self.rest(),
             Load::Kill => self.kill_during(command("verify", self.brokers.len()).args(["--duration", "3s"])),
         }

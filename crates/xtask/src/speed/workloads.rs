@@ -26,7 +26,7 @@ pub enum Load {
     Spread(&'static str),
     /// The same with all clients on the first node.
     First(&'static str),
-    /// As `First`, to subscribers that may drop messages. Only deliveries count.
+    /// As `Spread`, to subscribers that may drop messages. Only deliveries count.
     Lossy(&'static str),
     /// No clients.
     Rest,
@@ -133,6 +133,14 @@ pub const WORKLOADS: &[Workload] = &[
     Workload {
         name: "fan-out", nodes: 1, load: Load::Lossy("fan-out --duration 2s"),
         figures: &[Figure::rate("thousand deliveries per second, one node, transient, one publisher to 100", 1e3, RATE_KEPT, None), CPU_PER_MILLION, PEAK],
+    },
+    Workload {
+        name: "fan-in-across", nodes: 3, load: Load::Lossy("fan-in --publishers 100 --duration 2s"),
+        figures: &[Figure::rate("thousand messages per second, transient, 100 publishers on three nodes to one", 1e3, RATE_KEPT, None), PEAK],
+    },
+    Workload {
+        name: "large-transient", nodes: 1, load: Load::Lossy("one-to-one --payload 262144 --window 16 --duration 2s"),
+        figures: &[Figure::rate("messages of 256 KiB per second, one node, transient", 1.0, RATE_KEPT, None)],
     },
     Workload {
         name: "rate-35000", nodes: 3, load: Load::Spread("one-to-one --persistent --publishers 8 --rate 35000 --duration 2s"),

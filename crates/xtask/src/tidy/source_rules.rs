@@ -33,8 +33,8 @@ const BANNED_PATHS: [&str; 12] = [
 const BANNED_NAMES: [&str; 8] =
     ["SystemTime", "Instant", "thread_rng", "println!", "eprintln!", "print!", "eprint!", "dbg!"];
 
-/// Types of [`BANNED_PATHS`] that are fine: values without a clock behind them.
-const PATHS_FINE: [&str; 2] = ["std::time::Duration", "std::io::Error"];
+/// Types of [`BANNED_PATHS`] that are fine: values without a clock or a file behind them.
+const PATHS_FINE: [&str; 3] = ["std::time::Duration", "std::io::Error", "std::io::IoSlice"];
 
 /// Methods that walk a map in its own order.
 const WALKS: [&str; 9] = [

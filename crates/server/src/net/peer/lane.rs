@@ -177,6 +177,7 @@ impl Lane {
     pub(super) fn empty(&self) -> MutexGuard<'_, Outgoing> {
         let mut outgoing = self.outgoing.lock();
         outgoing.bytes.clear();
+        outgoing.urgent = FrameQueue::default();
         outgoing
     }
 

@@ -33,22 +33,22 @@ impl Encoder {
     }
 
     /// The bytes to write next. The last packet ends `following` bytes after `output`.
-    pub(super) fn next<'a>(&'a mut self, output: &'a mut BytesMut, following: usize) -> Option<&'a [u8]> {
+    pub(super) fn next<'a>(&'a mut self, output: &'a mut impl Buf, following: usize) -> Option<&'a [u8]> {
         if self.head.is_empty() && self.left == 0 {
             self.head = std::mem::take(&mut self.control);
-            if !output.is_empty() {
-                let (copied, rest) = output.split_at(output.len().min(WEBSOCKET_COPIED_BYTES_MAX));
-                self.left = rest.len() + following;
-                put_frame(&mut self.head, OpCode::Data(Data::Binary), copied, self.left);
-                output.advance(copied.len());
+            if output.has_remaining() {
+                let copied = output.remaining().min(WEBSOCKET_COPIED_BYTES_MAX);
+                self.left = output.remaining() - copied + following;
+                put_frame(&mut self.head, OpCode::Data(Data::Binary), (&mut *output).take(copied), self.left);
             }
         }
-        let bytes = if self.head.is_empty() { output.get(..self.left).unwrap_or(output) } else { &self.head };
+        let body = Buf::chunk(&*output);
+        let bytes = if self.head.is_empty() { body.get(..self.left).unwrap_or(body) } else { &self.head };
         (!bytes.is_empty()).then_some(bytes)
     }
 
     /// So many of them were written.
-    pub(super) fn advance(&mut self, count: usize, output: &mut BytesMut) {
+    pub(super) fn advance(&mut self, count: usize, output: &mut impl Buf) {
         if self.head.is_empty() {
             output.advance(count);
             self.left -= count;
@@ -59,11 +59,12 @@ impl Encoder {
 }
 
 /// Appends a frame, except for the last `left` bytes of its body.
-fn put_frame(out: &mut BytesMut, opcode: OpCode, body: &[u8], left: usize) {
-    let (header, bytes) = (FrameHeader { opcode, ..FrameHeader::default() }, (body.len() + left) as u64);
-    out.reserve(header.len(bytes) + body.len());
+fn put_frame(out: &mut BytesMut, opcode: OpCode, body: impl Buf, left: usize) {
+    let (header, bytes) =
+        (FrameHeader { opcode, ..FrameHeader::default() }, (body.remaining() + left) as u64);
+    out.reserve(header.len(bytes) + body.remaining());
     header.format(bytes, &mut out.writer()).expect("the buffer grows");
-    out.extend_from_slice(body);
+    out.put(body);
 }
 
 #[cfg(test)]

@@ -61,7 +61,7 @@ async fn binary_frames_are_one_byte_stream_both_ways() {
     assert!(output.is_empty());
     assert_eq!(client.next().await.unwrap().unwrap(), Message::Binary("answer".into()));
     let mut last = BytesMut::from(&b"bye"[..]);
-    server.finish(&mut last).await.unwrap();
+    server.finish(&mut last, 0).await.unwrap();
     assert_eq!(client.next().await.unwrap().unwrap(), Message::Binary("bye".into()));
     assert!(matches!(client.next().await, Some(Ok(Message::Close(_)))));
 }
@@ -72,7 +72,7 @@ async fn text_and_protocol_errors_close_with_their_code() {
     let (mut client, mut server) = (client.unwrap(), server.unwrap());
     client.send(Message::Text("text".into())).await.unwrap();
     assert!(read(&mut server, &mut BytesMut::new()).await.ended);
-    server.finish(&mut BytesMut::new()).await.unwrap();
+    server.finish(&mut BytesMut::new(), 0).await.unwrap();
     let Some(Ok(Message::Close(Some(frame)))) = client.next().await else { panic!("no close frame") };
     assert_eq!(frame.code, CloseCode::Unsupported);
 
@@ -81,7 +81,7 @@ async fn text_and_protocol_errors_close_with_their_code() {
     // A frame that is not masked.
     client.get_mut().write_all(&[0x82, 0x01, 0x00]).await.unwrap();
     assert!(read(&mut server, &mut BytesMut::new()).await.ended);
-    server.finish(&mut BytesMut::new()).await.unwrap();
+    server.finish(&mut BytesMut::new(), 0).await.unwrap();
     let Some(Ok(Message::Close(Some(frame)))) = client.next().await else { panic!("no close frame") };
     assert_eq!(frame.code, CloseCode::Protocol);
 }

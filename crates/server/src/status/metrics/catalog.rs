@@ -141,6 +141,10 @@ catalog! {
             "messages handed to local connections";
         DELIVERY_PAUSES = Counter "quorate_delivery_pauses_total" []
             "times that a session's messages waited in their partition, because this node's memory for deliveries was full";
+        CLIENT_PAUSES = Counter "quorate_client_pauses_total" []
+            "times that a publisher here paused for a slow subscriber of direct messages, on any node";
+        CLIENT_LINK_WAITS = Counter "quorate_client_link_waits_total" []
+            "times that a publisher here waited until another node had received earlier direct messages";
         MESSAGES_DROPPED = Counter "quorate_messages_dropped_total" ["reason"]
             "messages dropped";
         FORWARDS_OUT = Counter "quorate_forwards_out_total" []
