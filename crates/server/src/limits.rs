@@ -167,6 +167,9 @@ pub const PRESSED_MESSAGE_TIME: Duration = Duration::from_micros(5);
 /// So many bytes count as a message there, so large ones still bring 200 MB a second.
 pub const PRESSED_MESSAGE_BYTES: usize = 1000;
 
+/// Up to this size, a turn is followed by no pause while all publishers together stay below those rates.
+pub const LIGHT_TURN_BYTES_MAX: usize = 16 * 1024;
+
 /// Longest wait for such a turn. Also never more than `PUBLISHER_GIVES_WAY` for each message, which spares those who publish little.
 pub const PUBLISHER_GIVES_WAY_MAX: Duration = Duration::from_millis(100);
 

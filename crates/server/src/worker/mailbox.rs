@@ -20,9 +20,9 @@ use quorate_node::limits::QUEUED_COPY_BYTES_MAX;
 use quorate_state::ConnId;
 
 use crate::limits::{
-    MAILBOX_DIRECT_BYTES_MAX, MAILBOX_DIRECT_MESSAGES_MAX, MAILBOX_PRESSED_BYTES, MAILBOX_PRESSES_FROM_PART,
-    MAILBOX_UNCOPIED_MAX, PRESSED_MESSAGE_BYTES, PRESSED_MESSAGE_TIME, PUBLISHER_GIVES_WAY,
-    PUBLISHER_GIVES_WAY_MAX, RECEIVER_STANDS_STILL,
+    LIGHT_TURN_BYTES_MAX, MAILBOX_DIRECT_BYTES_MAX, MAILBOX_DIRECT_MESSAGES_MAX, MAILBOX_PRESSED_BYTES,
+    MAILBOX_PRESSES_FROM_PART, MAILBOX_UNCOPIED_MAX, PRESSED_MESSAGE_BYTES, PRESSED_MESSAGE_TIME,
+    PUBLISHER_GIVES_WAY, PUBLISHER_GIVES_WAY_MAX, RECEIVER_STANDS_STILL,
 };
 
 /// What waits for one connection.
@@ -131,12 +131,15 @@ impl Direct {
     }
 
     /// Puts the publisher of so many messages and bytes behind those that give way already; how long it waits.
-    fn pause_for(&mut self, (messages, bytes): (usize, usize), now: Duration) -> Duration {
+    /// A light one does not, unless all together send too much.
+    fn pause_for(&mut self, (messages, bytes): (usize, usize), now: Duration) -> Option<Duration> {
         let messages = u32::try_from(messages.max(bytes / PRESSED_MESSAGE_BYTES)).unwrap_or(u32::MAX);
         let until = self.paused_until.time().unwrap_or(now).max(now) + PRESSED_MESSAGE_TIME * messages;
         let until = until.min(now + PUBLISHER_GIVES_WAY_MAX);
         self.paused_until = Deadline::at(until);
-        (until - now).min(PUBLISHER_GIVES_WAY * messages).max(PUBLISHER_GIVES_WAY)
+        let pause = (until - now).min(PUBLISHER_GIVES_WAY * messages);
+        (pause >= PUBLISHER_GIVES_WAY || bytes > LIGHT_TURN_BYTES_MAX)
+            .then_some(pause.max(PUBLISHER_GIVES_WAY))
     }
 }
 
@@ -183,7 +186,7 @@ impl Mailbox {
             if deliveries.peek().is_none_or(|next| publisher_of(next) != publisher) {
                 let turn = std::mem::take(&mut turn);
                 if makes_progress && direct.is_backed_up(bytes_max) {
-                    pushed.pauses.push((publisher, direct.pause_for(turn, now)));
+                    pushed.pauses.extend(direct.pause_for(turn, now).map(|pause| (publisher, pause)));
                 }
             }
         }
@@ -512,17 +515,26 @@ mod tests {
     #[test]
     fn many_publishers_take_turns_and_one_with_a_single_message_is_spared() {
         let (mut direct, now) = (Direct::default(), Duration::from_secs(10));
-        let pauses: Vec<u128> = (0..200).map(|_| direct.pause_for((200, 0), now).as_millis()).collect();
-        assert_eq!([pauses[0], pauses[9], pauses[49], pauses[199]], [2, 10, 50, 100]);
-        assert_eq!(direct.pause_for((1, 0), now), PUBLISHER_GIVES_WAY);
-        assert_eq!(direct.pause_for((200, 0), now + PUBLISHER_GIVES_WAY_MAX), PUBLISHER_GIVES_WAY);
+        let mut pause_ms = || direct.pause_for((200, 0), now).unwrap_or_default().as_millis();
+        let pauses: Vec<u128> = (0..200).map(|_| pause_ms()).collect();
+        assert_eq!([pauses[1], pauses[9], pauses[49], pauses[199]], [2, 10, 50, 100]);
+        assert_eq!(direct.pause_for((1, 0), now), Some(PUBLISHER_GIVES_WAY));
+    }
+
+    #[test]
+    fn slow_subscriber_holds_up_a_heavy_publisher_but_no_light_one_at_a_moderate_rate() {
+        let (mut direct, start) = (Direct::default(), Duration::from_secs(10));
+        let mut times = (0..).map(|turn| start + 2 * PRESSED_MESSAGE_TIME * turn);
+        assert!(times.by_ref().take(10_000).all(|now| direct.pause_for((1, 100), now).is_none()));
+        let heavy = direct.pause_for((1, LIGHT_TURN_BYTES_MAX + 1), times.next().unwrap());
+        assert_eq!(heavy, Some(PUBLISHER_GIVES_WAY));
     }
 
     #[test]
     fn large_message_counts_by_its_size() {
         let (mut direct, now) = (Direct::default(), Duration::from_secs(10));
         let pauses = [(); 2].map(|()| direct.pause_for((1, 1000 * PRESSED_MESSAGE_BYTES), now));
-        assert_eq!(pauses, [PRESSED_MESSAGE_TIME * 1000, PRESSED_MESSAGE_TIME * 2000]);
+        assert_eq!(pauses, [1000, 2000].map(|messages| Some(PRESSED_MESSAGE_TIME * messages)));
     }
 
     #[test]
