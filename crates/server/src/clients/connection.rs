@@ -292,13 +292,10 @@ impl ConnectionTask {
             }
             self.handle_mailbox();
             self.handle_input();
-            let way = self.carry_out().await;
+            self.carry_out().await;
             if let Err(error) = self.write_what_fits() {
-                // The node hears of it as of any other end. Otherwise it would take the connection for open, and the next one of
-                // this client would wait for its end.
-                self.client.discard_output();
-                self.progressed(Err(error));
-                let _closed_anyway = self.carry_out().await;
+                // In a box, or every connection would have room for this future.
+                Box::pin(self.write_failed(error)).await;
             }
             if let Some(trace) = &mut self.trace {
                 trace.written(self.shared.clock.now());
@@ -307,10 +304,6 @@ impl ConnectionTask {
                 (self.login, self.seat) = (LoginSteps::default(), None);
                 // In a box, or every connection would have room for this future.
                 return Box::pin(self.finish()).await;
-            }
-            if let Some(way) = way {
-                // Boxed for the same reason.
-                Box::pin(way.wait(self.shared.clock, &self.shared.metrics)).await;
             }
             if self.has_work() || self.moved as usize >= CLIENT_TURN_BYTES {
                 // A socket that is always ready would keep this thread for itself: no task or timer would run.
@@ -737,7 +730,16 @@ impl ConnectionTask {
         }
     }
 
-    async fn carry_out(&mut self) -> Option<Box<GiveWay>> {
+    async fn carry_out(&mut self) {
+        let haste = self.review_output();
+        if let Some(way) = self.shared.carry_out(self.client.owner().conn, self.out.get(), haste).await {
+            // In a box, or every connection would have room for this future.
+            Box::pin(self.write_and_give_way(way)).await;
+        }
+    }
+
+    /// Does this connection's own part of what the client wants, and says how soon the worker must take its requests.
+    fn review_output(&mut self) -> Haste {
         if let Some(login) = self.out.get().login.take() {
             self.login.begin(*login, self.shared.clone());
         }
@@ -759,7 +761,6 @@ impl ConnectionTask {
             self.mailbox.published(traffic.publishes_in, traffic.publish_bytes_in);
         }
         self.shared.metrics.count_traffic(traffic);
-        let conn = self.client.owner().conn;
         if self.client.holds_publishes() != self.told_held {
             self.tell_held();
         }
@@ -770,7 +771,7 @@ impl ConnectionTask {
         if let Some(trace) = &mut self.trace {
             trace.leaving(self.out.get(), self.shared.clock.now());
         }
-        self.shared.carry_out(conn, self.out.get(), haste).await
+        haste
     }
 
     /// Notes the requests that are about to leave, and says how soon the worker must take them.
@@ -793,6 +794,24 @@ impl ConnectionTask {
             self.count_moved(written);
         }
         Ok(())
+    }
+
+    /// Answers and deliveries do not wait for a publisher's pause.
+    async fn write_and_give_way(&mut self, way: Box<GiveWay>) {
+        if let Err(error) = self.write_what_fits() {
+            self.write_failed(error).await;
+        } else if !self.client.is_closed() {
+            way.wait(self.shared.clock, &self.shared.metrics).await;
+        }
+    }
+
+    /// The node hears of it as of any other end. Otherwise it would take the connection for open, and the next one of this client would
+    /// wait for its end.
+    async fn write_failed(&mut self, error: io::Error) {
+        self.client.discard_output();
+        self.progressed(Err(error));
+        let haste = self.review_output();
+        let _closed_anyway = self.shared.carry_out(self.client.owner().conn, self.out.get(), haste).await;
     }
 
     fn count_moved(&mut self, bytes: usize) {
