@@ -19,11 +19,12 @@ use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use futures_util::FutureExt;
+use futures_util::future::Either::{Left, Right};
 use quorate_access::Identity;
 use quorate_codec::{ReasonCode, ThinDeque, announced_len};
 use quorate_config::PrincipalSource;
 use quorate_node::client::{
-    Attempt, Client, ClientConfig, CloseCause, Pressure, Principal, Reading, Timer, Verdict,
+    Attempt, Client, ClientConfig, CloseCause, Denial, Pressure, Principal, Reading, Timer, Verdict,
 };
 use quorate_node::edge::{ClientEvent, ClientOutput, ClientRequest, DirectDelivery};
 use quorate_state::effect::DropReason;
@@ -147,7 +148,7 @@ impl Output {
 
 /// What has ended the wait of a connection.
 enum Woken {
-    /// Its mailbox has something, or there is room for its large packet.
+    /// Its mailbox has something, there is room for its large packet, or a link has caught up.
     News,
     Verdict(Box<Verdict>),
     Socket(io::Result<Progress>),
@@ -192,8 +193,10 @@ struct ConnectionTask {
     login: LoginSteps,
     /// Its place in the quota of its user, if there is one.
     seat: Option<Box<Seat>>,
+    /// What it waits for before its socket is read again. All else goes on meanwhile.
+    way: Option<Box<GiveWay>>,
     /// The latest denial that may end the connection.
-    denied: Option<Box<str>>,
+    denied: Option<Box<Denial>>,
 }
 
 impl ConnectionTask {
@@ -241,6 +244,7 @@ impl ConnectionTask {
             reserved: Reserved::default(),
             login: LoginSteps::default(),
             seat: None,
+            way: None,
             denied: None,
             shared,
         }
@@ -330,14 +334,21 @@ impl ConnectionTask {
 
     /// Waits for the first thing that needs a turn. An idle connection stays here, and `select!` would take more room.
     fn wait(&mut self, mut sleep: Pin<&mut Sleep>) -> impl Future<Output = Woken> {
+        let gives_way = self.gives_way();
         let lacks = if self.pass().is_some() { None } else { self.reserved.lacks(&self.input) };
         self.reserved.allocate(&mut self.input);
-        let read = self.declare_reading(lacks.is_some());
+        let read = self.declare_reading(gives_way || lacks.is_some());
         self.review_packet_deadline();
         self.arm(sleep.as_mut());
         let (mailbox, login) = (&self.mailbox, &mut self.login);
-        let mut room =
-            lacks.map(|bytes| Box::pin(self.shared.large_packets.reserve(bytes, &mut self.reserved)));
+        // What keeps the socket from being read. In one box, or every connection would have room for both.
+        let mut hindrance = match (&mut self.way, lacks) {
+            (Some(way), _) => Some(Box::pin(Left(poll_fn(|context| way.poll_release(context))))),
+            (None, Some(bytes)) => {
+                Some(Box::pin(Right(self.shared.large_packets.reserve(bytes, &mut self.reserved))))
+            }
+            (None, None) => None,
+        };
         let (output, following) = next_output(&mut self.client);
         let mut socket = self.transport.turn(read, &mut self.input, output, following);
         // News that never ends must not keep the thread from other tasks.
@@ -346,7 +357,7 @@ impl ConnectionTask {
                 Poll::Ready(Woken::News)
             } else if let Poll::Ready(verdict) = login.poll_verdict(context) {
                 Poll::Ready(Woken::Verdict(verdict))
-            } else if room.as_mut().is_some_and(|room| room.poll_unpin(context).is_ready()) {
+            } else if hindrance.as_mut().is_some_and(|hindrance| hindrance.poll_unpin(context).is_ready()) {
                 Poll::Ready(Woken::News)
             } else if let Poll::Ready(progress) = socket.poll_unpin(context) {
                 Poll::Ready(Woken::Socket(progress))
@@ -393,7 +404,7 @@ impl ConnectionTask {
         Ok(())
     }
 
-    /// Tells the client whether its socket is read in this turn; not while it waits for room. Gives how much at once: little
+    /// Tells the client whether its socket is read in this turn; not while it waits for room or gives way. Gives how much at once: little
     /// while memory is short, and before it is known who the client is.
     fn declare_reading(&mut self, waits: bool) -> usize {
         let reading = match self.reading() {
@@ -423,7 +434,15 @@ impl ConnectionTask {
     /// Something can be done without waiting.
     fn has_work(&mut self) -> bool {
         self.client.has_work()
+            || self.has_unread_packet()
             || (!self.waiting.is_empty() && takes_direct(&self.client, self.direct_output_bytes()))
+    }
+
+    /// A packet had to wait for a full window or for output, and no longer does. Nothing else may come to wake the connection.
+    fn has_unread_packet(&mut self) -> bool {
+        self.accepted
+            && announced_len(&self.input).is_some_and(|bytes| bytes <= self.input.len())
+            && self.reading() == Reading::Open
     }
 
     fn direct_output_bytes(&self) -> usize {
@@ -494,7 +513,7 @@ impl ConnectionTask {
         if let Some(last) =
             self.out.get().denials.iter().rfind(|denial| denial.enforced && may_close(denial.attempt))
         {
-            self.denied = Some(last.why.as_str().into());
+            self.denied = Some(Box::new(last.clone()));
         }
         let (address, now) = (self.address.map(|address| address.ip()), wall_time());
         for denial in self.out.get().denials.drain(..) {
@@ -639,7 +658,8 @@ impl ConnectionTask {
     fn tell_end(&self, cause: DisconnectCause) {
         let (who, now) = (self.who(), self.shared.clock.now());
         let (close, ending) = (self.client.close_cause(), self.client.ending());
-        let reason = End { cause, close, ending, broke: self.broke, denied: self.denied.as_deref() }.reason();
+        let denied = self.denied.as_ref().map(|denial| denial.why.as_str());
+        let reason = End { cause, close, ending, broke: self.broke, denied }.reason();
         let log = &self.shared.diagnostics.client_log;
         let by_client = matches!(cause, DisconnectCause::Client | DisconnectCause::Lost);
         if self.accepted {
@@ -733,8 +753,7 @@ impl ConnectionTask {
     async fn carry_out(&mut self) {
         let haste = self.review_output();
         if let Some(way) = self.shared.carry_out(self.client.owner().conn, self.out.get(), haste).await {
-            // In a box, or every connection would have room for this future.
-            Box::pin(self.write_and_give_way(way)).await;
+            self.give_way(way);
         }
     }
 
@@ -796,13 +815,20 @@ impl ConnectionTask {
         Ok(())
     }
 
-    /// Answers and deliveries do not wait for a publisher's pause.
-    async fn write_and_give_way(&mut self, way: Box<GiveWay>) {
-        if let Err(error) = self.write_what_fits() {
-            self.write_failed(error).await;
-        } else if !self.client.is_closed() {
-            way.wait(self.shared.clock, &self.shared.metrics).await;
+    fn give_way(&mut self, way: Box<GiveWay>) {
+        self.shared.metrics.client_link_waits.add(way.awaits_link().into());
+        match &mut self.way {
+            Some(earlier) => earlier.extend(*way),
+            None => self.way = Some(way),
         }
+    }
+
+    /// Whether the publisher still gives way.
+    fn gives_way(&mut self) -> bool {
+        if let Some(over) = self.way.take_if(|way| self.shared.clock.now() >= way.deadline()) {
+            self.shared.metrics.client_pauses.add(over.has_pause().into());
+        }
+        self.way.is_some()
     }
 
     /// The node hears of it as of any other end. Otherwise it would take the connection for open, and the next one of this client would
@@ -837,7 +863,8 @@ impl ConnectionTask {
     /// moving it with every packet.
     fn arm(&self, sleep: Pin<&mut Sleep>) {
         let departs = self.departs.as_deref().map(|(at, _)| *at);
-        let wanted = match self.client.poll_timeout().into_iter().chain(departs).min() {
+        let goes_on = self.way.as_deref().map(GiveWay::deadline);
+        let wanted = match self.client.poll_timeout().into_iter().chain(departs).chain(goes_on).min() {
             Some(time) => Instant::from_std(self.shared.clock.instant(time)).max(Instant::now() + NEAR),
             None if sleep.is_elapsed() => Instant::now() + FAR,
             None => return,

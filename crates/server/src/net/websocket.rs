@@ -78,7 +78,8 @@ impl WebSocket {
         following: usize,
     ) -> Poll<io::Result<Progress>> {
         let (had, waiting) = (input.len(), output.remaining());
-        let ended = read > 0 && self.read(cx, read, input);
+        // As on a socket, the end comes in a turn of its own. The packets before it may have to wait for a window.
+        let ended = read > 0 && self.read(cx, read, input) && input.len() == had;
         let _all_or_some = self.poll_write(cx, output, following)?;
         let progress = Progress { read: input.len() - had, written: waiting - output.remaining(), ended };
         if progress == Progress::default() && !self.outgrows() {

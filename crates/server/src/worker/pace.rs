@@ -6,18 +6,17 @@
 //! See: docs/decisions/0108-publishers-give-way-across-nodes.md.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use quorate_state::ConnId;
 use tokio::sync::oneshot;
-use tokio::time::{sleep_until, timeout_at};
 
 use crate::limits::{
     LINK_MARK_BYTES, LINK_WAIT_BYTES, LINK_WAIT_MAX, LINK_WINDOW_BYTES, PRESSED_PUBLISHERS_MAX,
     PRESSURE_LINGERS, PUBLISHER_GIVES_WAY, PUBLISHER_GIVES_WAY_MAX,
 };
-use crate::process::clock::Clock;
-use crate::status::metrics::Metrics;
 
 /// Stands for the link itself in a mark, whose number is then a count of bytes. No connection has this identifier.
 pub const LINK: ConnId = ConnId(u64::MAX);
@@ -129,19 +128,38 @@ impl GiveWay {
         (!self.until.is_zero() || !self.links.is_empty()).then(|| Box::new(self))
     }
 
-    /// Waits, and counts why.
-    pub async fn wait(self: Box<Self>, clock: Clock, metrics: &Metrics) {
-        let GiveWay { mut until, links } = *self;
-        metrics.client_link_waits.add((!links.is_empty()).into());
-        for (deadline, released) in links {
-            if let Ok(Ok(paused_until)) = timeout_at(clock.instant(deadline).into(), released).await {
-                until = until.max(paused_until);
+    /// Adds the waits of a later turn.
+    pub fn extend(&mut self, later: GiveWay) {
+        self.pause_until(later.until);
+        self.links.extend(later.links);
+    }
+
+    /// Whether it still waits for a link.
+    pub fn awaits_link(&self) -> bool {
+        !self.links.is_empty()
+    }
+
+    /// Whether a subscriber has asked for a pause.
+    pub fn has_pause(&self) -> bool {
+        !self.until.is_zero()
+    }
+
+    /// Ready when a link has caught up, which may have brought a pause.
+    pub fn poll_release(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        let before = self.links.len();
+        self.links.retain_mut(|(_, released)| {
+            let polled = released.poll_unpin(context);
+            if let Poll::Ready(Ok(paused_until)) = polled {
+                self.until = self.until.max(paused_until);
             }
-        }
-        metrics.client_pauses.add((!until.is_zero()).into());
-        if clock.now() < until {
-            sleep_until(clock.instant(until).into()).await;
-        }
+            polled.is_pending()
+        });
+        if self.links.len() < before { Poll::Ready(()) } else { Poll::Pending }
+    }
+
+    /// When it is over, unless a link catches up first.
+    pub fn deadline(&self) -> Duration {
+        self.links.iter().map(|(deadline, _)| *deadline).fold(self.until, Duration::max)
     }
 }
 
@@ -165,6 +183,10 @@ mod tests {
         let mut pace = LinkPace::default();
         assert!(send(&mut pace, 1, LINK_WINDOW_BYTES + LINK_MARK_BYTES, NOW).if_needed().is_none());
         pace
+    }
+
+    fn release(way: &mut GiveWay) -> bool {
+        way.poll_release(&mut Context::from_waker(std::task::Waker::noop())).is_ready()
     }
 
     fn waits(way: &mut GiveWay) -> bool {
@@ -230,8 +252,21 @@ mod tests {
         let ways = [1, 2].map(|publisher| send(&mut pace, publisher, 1, NOW));
         pace.press(&[(2, 30 * MS)], NOW);
         pace.answer(pace.marked, NOW);
-        let ends = ways.map(|mut way| way.links[0].1.try_recv());
-        assert_eq!(ends, [Ok(Duration::ZERO), Ok(NOW + 30 * MS)]);
+        let ends = ways.map(|mut way| (release(&mut way), release(&mut way), way.deadline()));
+        assert_eq!(ends, [(true, false, Duration::ZERO), (true, false, NOW + 30 * MS)]);
+    }
+
+    #[test]
+    fn waits_for_two_links_and_a_pause_end_with_the_last_of_them() {
+        let (mut one, mut other) = (behind(), behind());
+        let mut way = send(&mut one, 1, LINK_WAIT_BYTES, NOW);
+        way.extend(send(&mut other, 1, LINK_WAIT_BYTES / 2, NOW));
+        way.extend(GiveWay { until: NOW + MS, links: Vec::new() });
+        assert_eq!((release(&mut way), way.deadline()), (false, NOW + LINK_WAIT_MAX));
+        one.answer(one.marked, NOW);
+        assert_eq!((release(&mut way), way.deadline()), (true, NOW + LINK_WAIT_MAX / 2));
+        drop(other);
+        assert_eq!((release(&mut way), way.deadline()), (true, NOW + MS));
     }
 
     #[test]

@@ -20,6 +20,7 @@ mod node_admin;
 mod operate;
 mod passing;
 mod peer_certificate;
+mod pipelining;
 mod prefetch;
 mod reconnecting;
 mod restore;

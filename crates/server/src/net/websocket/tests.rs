@@ -67,6 +67,15 @@ async fn binary_frames_are_one_byte_stream_both_ways() {
 }
 
 #[tokio::test]
+async fn close_is_reported_in_a_turn_after_the_data_that_came_with_it() {
+    let (client, server) = connect("/", Some("mqtt")).await;
+    let (mut client, mut server, mut input) = (client.unwrap(), server.unwrap(), BytesMut::new());
+    client.get_mut().write_all(b"\x82\x82\0\0\0\0ab\x88\x80\0\0\0\0").await.unwrap();
+    assert_eq!(read(&mut server, &mut input).await, Progress { read: 2, written: 0, ended: false });
+    assert!(read(&mut server, &mut input).await.ended);
+}
+
+#[tokio::test]
 async fn text_and_protocol_errors_close_with_their_code() {
     let (client, server) = connect("/", Some("mqtt")).await;
     let (mut client, mut server) = (client.unwrap(), server.unwrap());
