@@ -11,7 +11,8 @@ use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
 
 use bytes::BytesMut;
-use quorate_server::net::socket::{Carrier, Metered, Socket};
+use quorate_server::net::carrier::Carrier;
+use quorate_server::net::socket::{Metered, Socket};
 use quorate_server::net::websocket::WebSocket;
 use tokio::runtime::{Builder, Runtime};
 

@@ -9,6 +9,7 @@ pub mod connection_limits;
 pub mod context;
 mod end_reason;
 pub mod handshake;
+pub mod handshake_threads;
 mod http;
 pub mod large_packets;
 pub mod linger;

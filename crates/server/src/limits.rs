@@ -249,8 +249,20 @@ pub const CONNECT_READ_BYTES_MAX: usize = 20 * 1024;
 /// The same with room for a large CONNECT. When reached, nothing more is read, so that the deadline of CONNECT ends it.
 pub const LARGE_CONNECT_READ_BYTES_MAX: usize = 220 * 1024;
 
-/// Bytes that TLS holds for a client that does not read.
+/// Bytes that TLS encrypts for one write, and so holds for a client that does not read.
 pub const TLS_OUTPUT_BYTES_MAX: usize = 16 * 1024;
+
+/// The same once the socket has taken four times as much in large writes without filling up.
+pub const TLS_BULK_OUTPUT_BYTES_MAX: usize = 64 * 1024;
+
+/// Bytes that TLS asks its socket for at least, and during a handshake.
+pub const TLS_READ_BYTES_MIN: usize = 4 * 1024;
+
+/// Steps of TLS handshakes that are computed at once, if the machine has as many cores. Others wait.
+pub const HANDSHAKE_THREADS_MAX: usize = 16;
+
+/// New TLS handshakes that wait for those threads; TLS listeners then accept nobody. It is more than one address may have.
+pub const HANDSHAKES_QUEUED_MAX: usize = 512;
 
 /// New connections of one address in a second on one listener, unless it is configured.
 pub const ADDRESS_CONNECT_RATE: u32 = 1000;

@@ -2,6 +2,7 @@
 //!
 //! Owns: byte streams and frames. Does not: accept clients (`clients`), or know MQTT packets or consensus.
 
+pub mod carrier;
 pub mod certificate_remedy;
 pub mod frame;
 pub mod hello;
@@ -16,6 +17,7 @@ mod scratch;
 pub mod site;
 pub mod socket;
 pub mod tls;
+pub mod tls_stream;
 pub mod transport;
 pub mod unix_socket;
 pub mod websocket;

@@ -18,6 +18,7 @@ use tokio::sync::watch;
 
 use crate::access::Access;
 use crate::clients::admission::Admission;
+use crate::clients::handshake_threads::HandshakeThreads;
 use crate::clients::large_packets::LargePackets;
 use crate::clients::linger::Lingering;
 use crate::inbox::question::Question;
@@ -67,6 +68,8 @@ pub struct ClientContext {
     pub large_packets: LargePackets,
     /// Closed connections whose input is still being discarded.
     pub lingering: Lingering,
+    /// Where TLS handshakes are computed.
+    pub handshake_threads: HandshakeThreads,
 }
 
 impl ClientContext {

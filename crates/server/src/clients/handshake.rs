@@ -13,16 +13,16 @@ use std::sync::Arc;
 use quorate_codec::Spoken;
 use rustls::ServerConfig;
 use tokio::io::AsyncReadExt;
-use tokio_rustls::TlsAcceptor;
-use tokio_rustls::server::TlsStream;
 
 use crate::clients::authentication::{CertificateIdentity, IdentityError};
 use crate::clients::connection_limits::Pass;
-use crate::limits::TLS_OUTPUT_BYTES_MAX;
+use crate::clients::handshake_threads::HandshakeThreads;
+use crate::net::carrier::Carrier;
 use crate::net::proxy_header::{Parsed, ProxyError, ProxyHeader, parse};
 use crate::net::revocation::ChainMarks;
-use crate::net::socket::{Carrier, Metered, Socket};
-use crate::net::transport::{Tls, Transport};
+use crate::net::socket::{Metered, Socket};
+use crate::net::tls_stream::TlsStream;
+use crate::net::transport::Transport;
 use crate::net::websocket::{UpgradeError, WebSocket};
 use crate::net::wrong_protocol::WrongProtocol;
 use crate::process::clock::Clock;
@@ -94,6 +94,7 @@ pub async fn arrive(
     mut socket: Socket,
     origin: &mut Origin,
     pass: &mut Pass,
+    threads: &HandshakeThreads,
     clock: Clock,
 ) -> Result<Transport, ArrivalError> {
     if handshake.proxy {
@@ -115,22 +116,36 @@ pub async fn arrive(
         let carrier = Carrier::Plain(Metered::new(socket));
         return upgrade(carrier, handshake.packet_bytes_max).await;
     };
-    let mut stream = TlsAcceptor::from(config)
-        .accept_with(Metered::new(socket), |session| session.set_buffer_limit(Some(TLS_OUTPUT_BYTES_MAX)))
-        .into_fallible()
-        .await
-        .map_err(|(error, socket)| not_shaken(error, socket.begun()))?;
-    if let Some(certificate) = shown_certificate(&stream)? {
-        origin.certificate = Some(certificate);
+    let mut stream = secure(socket, config, threads).await?;
+    if let Some(leaf) = stream.certificates().first() {
+        origin.certificate = Some(CertificateIdentity::of(leaf)?);
         // A chain that cannot be parsed gets this far only on a listener without revocation lists.
-        let shown = stream.get_ref().1.peer_certificates();
-        origin.chain = ChainMarks::of(shown.unwrap_or_default()).unwrap_or_default();
+        origin.chain = ChainMarks::of(stream.certificates()).unwrap_or_default();
     }
     if handshake.websocket {
-        return upgrade(Carrier::Tls(Box::new(stream)), handshake.packet_bytes_max).await;
+        return upgrade(Carrier::Tls(stream), handshake.packet_bytes_max).await;
     }
-    stream.get_mut().0.await_connect();
-    Ok(Transport::Tls(Box::new(Tls::new(stream))))
+    stream.socket_mut().await_connect();
+    Ok(Transport::Tls(stream))
+}
+
+async fn secure(
+    socket: Socket,
+    config: Arc<ServerConfig>,
+    threads: &HandshakeThreads,
+) -> Result<Box<TlsStream<Metered>>, ArrivalError> {
+    let mut stream = Box::new(TlsStream::new(Metered::new(socket), config).map_err(ArrivalError::Tls)?);
+    while stream.await_step().await.map_err(|error| not_shaken(error, stream.socket().begun()))? {
+        let stepping = threads.run(stream.has_begun(), move || {
+            // A client may have given up while it waited in the backlog. Signing for it would make others give up too.
+            if stream.has_begun() || !stream.socket().socket().has_ended() {
+                stream.step();
+            }
+            stream
+        });
+        stream = stepping.await.map_err(ArrivalError::Io)?;
+    }
+    Ok(stream)
 }
 
 fn not_shaken(error: io::Error, begun: &[u8]) -> ArrivalError {
@@ -164,16 +179,12 @@ async fn read_header(socket: &mut Socket) -> Result<ProxyHeader, ArrivalError> {
     }
 }
 
-fn shown_certificate(stream: &TlsStream<Metered>) -> Result<Option<CertificateIdentity>, IdentityError> {
-    let (_, session) = stream.get_ref();
-    session.peer_certificates().and_then(<[_]>::first).map(CertificateIdentity::of).transpose()
-}
-
 #[cfg(test)]
 mod tests {
     use std::io::Write;
 
     use quorate_config::{ClientCertificate, ListenerLimits, TlsSettings, TlsVersion};
+    use tokio::io::AsyncWriteExt;
     use tokio::net::{TcpListener, TcpStream};
     use tokio::sync::Semaphore;
 
@@ -207,7 +218,8 @@ mod tests {
         let clock = Clock::start();
         let (_place, mut pass) = gate.enter(clock.now()).ok().unwrap();
         let mut origin = Origin { address: Some(address), ..Origin::default() };
-        let arriving = arrive(handshake, Socket::Tcp(stream), &mut origin, &mut pass, clock).await;
+        let threads = HandshakeThreads::default();
+        let arriving = arrive(handshake, Socket::Tcp(stream), &mut origin, &mut pass, &threads, clock).await;
         // Kept open: closing with something unread would take back what was sent.
         let _client = client.join().unwrap();
         let mut transport = arriving?;
@@ -272,6 +284,20 @@ mod tests {
         assert_eq!(origin.certificate.unwrap().to_string(), "CN=pump-7,DNS:pump-7");
         let refused = arrived(proxied(handshake()), header("a\nb"), None).await;
         assert!(matches!(refused, Err(ArrivalError::Identity(IdentityError::Name))));
+    }
+
+    #[tokio::test]
+    async fn client_that_has_given_up_gets_no_signature() {
+        let (authority, mut hello) = (Authority::new(), Vec::new());
+        let client = rustls::ClientConnection::new(authority.client(None), "localhost".try_into().unwrap());
+        client.unwrap().write_tls(&mut hello).unwrap();
+        let (near, mut far) = tokio::net::UnixStream::pair().unwrap();
+        far.write_all(&hello).await.unwrap();
+        far.shutdown().await.unwrap();
+        let (config, threads) = (mutual(&authority).tls.unwrap(), HandshakeThreads::default());
+        let refused = secure(Socket::Unix(Box::new(near)), config, &threads).await.err().unwrap();
+        assert!(refused.to_string().contains("closed the connection"), "{refused}");
+        assert_eq!(far.read(&mut [0; 1]).await.unwrap(), 0);
     }
 
     #[tokio::test]

@@ -35,7 +35,7 @@ use crate::clients::http::answer::{Failure, Response, Taken, respond};
 use crate::clients::http::request::Order;
 use crate::clients::http::session::Session;
 use crate::limits::{CLIENT_CLOSE_TIMEOUT, HTTP_HEAD_BYTES_MAX, HTTP_IDLE_MAX};
-use crate::net::socket::Carrier;
+use crate::net::carrier::Carrier;
 use crate::status::client_log::Who;
 use crate::status::metrics::http::HttpResult;
 use crate::status::metrics::listeners::ListenerFigures;

@@ -208,9 +208,15 @@ impl Listener {
         // While connections cannot be taken: when to look whether they could be, should nobody come.
         let mut look_again = self.follow(*admission.borrow_and_update(), None);
         loop {
+            let accepting = async {
+                if self.tls.is_some() {
+                    shared.handshake_threads.await_room().await;
+                }
+                self.socket.accept().await
+            };
             let accepted = tokio::select! {
                 () = stopping.wait_for(|stopping| *stopping).map(drop) => break,
-                accepted = self.socket.accept() => accepted,
+                accepted = accepting => accepted,
                 Some(_) = connections.join_next() => continue,
                 _ = look.tick(), if self.tls.is_some() => {
                     self.renew(&service).await;
@@ -573,7 +579,8 @@ async fn shake_hands(
     mut arrival: Box<Arrival>,
 ) -> Option<(Transport, Box<Arrival>)> {
     let mut pass = arrival.pass.take()?;
-    let arriving = arrive(handshake, socket, &mut arrival.origin, &mut pass, service.shared.clock);
+    let ClientContext { clock, handshake_threads, .. } = &*service.shared;
+    let arriving = arrive(handshake, socket, &mut arrival.origin, &mut pass, handshake_threads, *clock);
     let failure = match timeout(service.handshake_timeout, arriving).await {
         Ok(Ok(transport)) => {
             arrival.pass = Some(pass);

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate_config::{ClientCertificate, TlsSettings, TlsVersion};
+use rustls::crypto::aws_lc_rs::Ticketer;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
@@ -272,7 +273,12 @@ fn server_config(settings: &TlsSettings, revocations: &Revocations) -> Result<Lo
     let flaw = flaw_of(&chain);
     let failed = |error: rustls::Error| pair(flaw.map_or_else(|| error.to_string(), str::to_owned));
     let mut config = builder.with_single_cert(chain, key).map_err(failed)?;
-    if settings.client_certificate != ClientCertificate::Off {
+    if settings.client_certificate == ClientCertificate::Off {
+        // The default is a cache of 256 sessions, which a fleet overruns. With tickets, the clients keep their sessions.
+        config.ticketer = Ticketer::new().map_err(failed)?;
+        // A client has one connection, and gets a new ticket with each.
+        config.send_tls13_tickets = 1;
+    } else {
         resume_nothing(&mut config);
     }
     Ok(Loaded { config: Arc::new(config), expires_at_s, authorities: authorities.into() })
@@ -358,6 +364,21 @@ mod tests {
             assert_eq!(kinds(ClientCertificate::Optional, version, true), [full, full]);
             assert_eq!(kinds(ClientCertificate::Required, version, true), [full, full]);
         }
+    }
+
+    #[test]
+    fn session_is_resumed_however_many_other_clients_have_come() {
+        let folder = TestFolder::new();
+        let authority = Authority::new();
+        authority.write(folder.path(), "n1");
+        let settings = TlsSettings { client_certificate: ClientCertificate::Off, ..settings(&folder) };
+        let server = ListenerTls::load(&settings).unwrap().config();
+        let fleet = Vec::from_iter((0..300).map(|_| authority.client(None)));
+        for kind in [HandshakeKind::Full, HandshakeKind::Resumed, HandshakeKind::Resumed] {
+            fleet.iter().for_each(|client| assert_eq!(shake_hands(client, "n1", &server).unwrap(), kind));
+        }
+        let reloaded = ListenerTls::load(&settings).unwrap().config();
+        assert_eq!(shake_hands(&fleet[0], "n1", &reloaded).unwrap(), HandshakeKind::Full);
     }
 
     #[test]

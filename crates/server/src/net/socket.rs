@@ -9,9 +9,9 @@ use std::os::fd::{AsRawFd, RawFd};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
+use futures_util::FutureExt;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf, Ready};
 use tokio::net::{TcpStream, UnixStream};
-use tokio_rustls::server::TlsStream;
 
 use crate::limits::{
     CLIENT_BEGUN_BYTES, CONNECT_READ_BYTES_MAX, LARGE_CONNECT_READ_BYTES_MAX, TLS_HANDSHAKE_BYTES_MAX,
@@ -32,6 +32,11 @@ impl Socket {
             Socket::Tcp(stream) => stream.ready(interest).await,
             Socket::Unix(stream) => stream.ready(interest).await,
         }
+    }
+
+    /// Whether the runtime has seen the client end its side. Bytes before that may be unread.
+    pub fn has_ended(&self) -> bool {
+        matches!(self.ready(Interest::READABLE).now_or_never(), Some(Ok(ready)) if ready.is_read_closed())
     }
 
     /// From now on, the kernel accepts no more once it holds so many unsent bytes. Bytes in flight do not count, so a fast link stays fast.
@@ -243,76 +248,6 @@ impl AsyncWrite for Metered {
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.get_mut().socket).poll_shutdown(cx)
-    }
-}
-
-/// What WebSocket is spoken on.
-pub enum Carrier {
-    /// The socket itself.
-    Plain(Metered),
-    /// TLS, in a box: WebSocket without it is to stay as small as it is.
-    Tls(Box<TlsStream<Metered>>),
-}
-
-impl Carrier {
-    /// The socket under it.
-    pub fn socket(&self) -> &Socket {
-        match self {
-            Carrier::Plain(socket) => socket.socket(),
-            Carrier::Tls(stream) => stream.get_ref().0.socket(),
-        }
-    }
-
-    /// The metered socket.
-    pub fn metered_ref(&self) -> &Metered {
-        match self {
-            Carrier::Plain(socket) => socket,
-            Carrier::Tls(stream) => stream.get_ref().0,
-        }
-    }
-
-    /// The metered socket, to change its allowance.
-    pub fn metered(&mut self) -> &mut Metered {
-        match self {
-            Carrier::Plain(socket) => socket,
-            Carrier::Tls(stream) => stream.get_mut().0,
-        }
-    }
-}
-
-impl AsyncRead for Carrier {
-    fn poll_read(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Carrier::Plain(stream) => Pin::new(stream).poll_read(cx, buffer),
-            Carrier::Tls(stream) => Pin::new(stream).poll_read(cx, buffer),
-        }
-    }
-}
-
-impl AsyncWrite for Carrier {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        match self.get_mut() {
-            Carrier::Plain(stream) => Pin::new(stream).poll_write(cx, bytes),
-            Carrier::Tls(stream) => Pin::new(stream).poll_write(cx, bytes),
-        }
-    }
-
-    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Carrier::Plain(stream) => Pin::new(stream).poll_flush(cx),
-            Carrier::Tls(stream) => Pin::new(stream).poll_flush(cx),
-        }
-    }
-
-    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Carrier::Plain(stream) => Pin::new(stream).poll_shutdown(cx),
-            Carrier::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
-        }
     }
 }
 

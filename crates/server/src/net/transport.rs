@@ -11,12 +11,13 @@ use std::task::{Context, Poll, Waker};
 use bytes::{Buf, BytesMut};
 use futures_util::future::Either::{Left, Right};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
-use tokio_rustls::server::TlsStream;
 
 use crate::limits::CLIENT_WRITE_SLICES_MAX;
+use crate::net::carrier::Carrier;
 use crate::net::pipe::Pipe;
 use crate::net::scratch;
-use crate::net::socket::{Carrier, Metered, Progress, Socket};
+use crate::net::socket::{Metered, Progress, Socket};
+use crate::net::tls_stream::TlsStream;
 use crate::net::websocket::WebSocket;
 
 /// The socket of a client connection.
@@ -24,18 +25,11 @@ pub enum Transport {
     /// MQTT on a socket as it is.
     Plain(Socket),
     /// MQTT on TLS.
-    Tls(Box<Tls>),
+    Tls(Box<TlsStream<Metered>>),
     /// MQTT on WebSocket.
     WebSocket(Box<WebSocket>),
     /// MQTT from an HTTP connection.
     Pipe(Box<Pipe>),
-}
-
-/// A TLS stream that MQTT is spoken on.
-pub struct Tls {
-    stream: TlsStream<Metered>,
-    /// Something was written that may not have left.
-    flushing: bool,
 }
 
 impl Transport {
@@ -52,7 +46,7 @@ impl Transport {
             Transport::Plain(socket) => {
                 Left(Left(poll_fn(move |cx| poll_plain(socket, cx, read, input, output))))
             }
-            Transport::Tls(tls) => Left(Right(poll_fn(move |cx| tls.poll_turn(cx, read, input, output)))),
+            Transport::Tls(tls) => Left(Right(poll_fn(move |cx| poll_tls(tls, cx, read, input, output)))),
             Transport::WebSocket(socket) => {
                 Right(Left(poll_fn(move |cx| socket.poll_turn(cx, read, input, output, following))))
             }
@@ -65,7 +59,7 @@ impl Transport {
     pub fn write_now(&mut self, output: &mut impl Buf, following: usize) -> io::Result<usize> {
         match self {
             Transport::Plain(socket) => write_ready(socket, &mut Context::from_waker(Waker::noop()), output),
-            Transport::Tls(tls) => tls.write_now(output),
+            Transport::Tls(tls) => write_tls(tls, &mut Context::from_waker(Waker::noop()), output),
             Transport::WebSocket(socket) => socket.write_now(output, following),
             Transport::Pipe(pipe) => pipe.write_now(output),
         }
@@ -79,8 +73,8 @@ impl Transport {
                 socket.shutdown().await
             }
             Transport::Tls(tls) => {
-                tls.stream.write_all_buf(output).await?;
-                tls.stream.shutdown().await
+                tls.write_all_buf(output).await?;
+                tls.shutdown().await
             }
             Transport::WebSocket(socket) => socket.finish(output, following).await,
             Transport::Pipe(pipe) => pipe.write_now(output).map(drop),
@@ -92,7 +86,7 @@ impl Transport {
     pub fn outgrows(&self) -> bool {
         match self {
             Transport::Plain(_) | Transport::Pipe(_) => false,
-            Transport::Tls(tls) => tls.stream.get_ref().0.outgrows(),
+            Transport::Tls(tls) => tls.socket().outgrows(),
             Transport::WebSocket(socket) => socket.outgrows(),
         }
     }
@@ -106,7 +100,7 @@ impl Transport {
     pub fn widen_allowance(&mut self) {
         match self {
             Transport::Plain(_) | Transport::Pipe(_) => (),
-            Transport::Tls(tls) => tls.stream.get_mut().0.widen(),
+            Transport::Tls(tls) => tls.socket_mut().widen(),
             Transport::WebSocket(socket) => socket.widen_allowance(),
         }
     }
@@ -115,7 +109,7 @@ impl Transport {
     pub fn socket(&self) -> Option<&Socket> {
         match self {
             Transport::Plain(socket) => Some(socket),
-            Transport::Tls(tls) => Some(tls.stream.get_ref().0.socket()),
+            Transport::Tls(tls) => Some(tls.socket().socket()),
             Transport::WebSocket(socket) => Some(socket.socket()),
             Transport::Pipe(_) => None,
         }
@@ -125,7 +119,7 @@ impl Transport {
     pub fn into_carrier(self) -> Option<Carrier> {
         let mut carrier = match self {
             Transport::Plain(socket) => Carrier::Plain(Metered::new(socket)),
-            Transport::Tls(tls) => Carrier::Tls(Box::new(tls.stream)),
+            Transport::Tls(tls) => Carrier::Tls(tls),
             Transport::WebSocket(_) | Transport::Pipe(_) => return None,
         };
         carrier.metered().lift();
@@ -136,56 +130,41 @@ impl Transport {
     pub fn lift_allowance(&mut self) {
         match self {
             Transport::Plain(_) | Transport::Pipe(_) => (),
-            Transport::Tls(tls) => tls.stream.get_mut().0.lift(),
+            Transport::Tls(tls) => tls.socket_mut().lift(),
             Transport::WebSocket(socket) => socket.lift_allowance(),
         }
     }
 }
 
-impl Tls {
-    /// A stream after its handshake.
-    pub fn new(stream: TlsStream<Metered>) -> Tls {
-        Tls { stream, flushing: false }
+fn poll_tls(
+    stream: &mut TlsStream<Metered>,
+    cx: &mut Context<'_>,
+    read: usize,
+    input: &mut BytesMut,
+    output: &mut impl Buf,
+) -> Poll<io::Result<Progress>> {
+    let mut progress = Progress::default();
+    if read > 0
+        && let Poll::Ready(count) = scratch::poll_append(stream, cx, read, input)?
+    {
+        (progress.read, progress.ended) = (count, count == 0);
     }
+    progress.written = write_tls(stream, cx, output)?;
+    let waits = progress == Progress::default() && !stream.socket().outgrows();
+    if waits { Poll::Pending } else { Poll::Ready(Ok(progress)) }
+}
 
-    fn poll_turn(
-        &mut self,
-        cx: &mut Context<'_>,
-        read: usize,
-        input: &mut BytesMut,
-        output: &mut impl Buf,
-    ) -> Poll<io::Result<Progress>> {
-        let mut progress = Progress { written: self.poll_write(cx, output)?, ..Progress::default() };
-        while !progress.ended && progress.read < read {
-            match scratch::poll_append(&mut self.stream, cx, read - progress.read, input) {
-                Poll::Pending => break,
-                Poll::Ready(Ok(0)) => progress.ended = true,
-                Poll::Ready(Ok(count)) => progress.read += count,
-                // Many clients go without saying so: the end of MQTT is DISCONNECT, not that of TLS.
-                Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                    progress.ended = true
-                }
-                Poll::Ready(Err(error)) => return Poll::Ready(Err(error)),
-            }
-        }
-        let waits = progress == Progress::default() && !self.stream.get_ref().0.outgrows();
-        if waits { Poll::Pending } else { Poll::Ready(Ok(progress)) }
+/// Hands over what TLS takes, and sees to it that it leaves.
+fn write_tls(
+    stream: &mut TlsStream<Metered>,
+    cx: &mut Context<'_>,
+    output: &mut impl Buf,
+) -> io::Result<usize> {
+    let written = write_ready(stream, cx, output)?;
+    if !output.has_remaining() {
+        let _now_or_in_a_later_turn = Pin::new(stream).poll_flush(cx)?;
     }
-
-    /// Whoever calls this polls the stream again before waiting: nobody is woken by it.
-    fn write_now(&mut self, output: &mut impl Buf) -> io::Result<usize> {
-        self.poll_write(&mut Context::from_waker(Waker::noop()), output)
-    }
-
-    /// Hands over what TLS takes, and sees to it that it leaves.
-    fn poll_write(&mut self, cx: &mut Context<'_>, output: &mut impl Buf) -> io::Result<usize> {
-        let written = write_ready(&mut self.stream, cx, output)?;
-        self.flushing |= written > 0;
-        if self.flushing && !output.has_remaining() && Pin::new(&mut self.stream).poll_flush(cx)?.is_ready() {
-            self.flushing = false;
-        }
-        Ok(written)
-    }
+    Ok(written)
 }
 
 fn poll_plain(

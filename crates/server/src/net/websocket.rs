@@ -18,8 +18,9 @@ use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 
 use crate::limits::WEBSOCKET_SLACK_BYTES;
+use crate::net::carrier::Carrier;
 use crate::net::scratch;
-use crate::net::socket::{Carrier, Progress, Socket};
+use crate::net::socket::{Progress, Socket};
 use decoder::{Decoder, close_body};
 use encoder::Encoder;
 pub use upgrade::UpgradeError;

@@ -16,6 +16,7 @@ use crate::admin::reload::{ReloadTargets, Reloader};
 use crate::admin::state::{AdminState, Backups};
 use crate::clients::admission::Admission;
 use crate::clients::context::ClientContext;
+use crate::clients::handshake_threads::HandshakeThreads;
 use crate::clients::large_packets::LargePackets;
 use crate::clients::linger::Lingering;
 use crate::clients::listener::Listener;
@@ -165,6 +166,7 @@ impl Wiring {
             telemetry,
             large_packets: LargePackets::new(booted.budget.large_packets_bytes()),
             lingering: Lingering::default(),
+            handshake_threads: HandshakeThreads::default(),
         }
     }
 

@@ -12,7 +12,7 @@ use tokio_tungstenite::tungstenite::handshake::server::{Request, Response, creat
 use tokio_tungstenite::tungstenite::http::{HeaderValue, StatusCode};
 
 use crate::limits::WEBSOCKET_HEAD_BYTES_MAX;
-use crate::net::socket::Carrier;
+use crate::net::carrier::Carrier;
 use crate::net::wrong_protocol::WrongProtocol;
 
 /// Sub-protocols accepted, best first; the second is what MQTT 3.1 clients offer.
