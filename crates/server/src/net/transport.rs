@@ -10,7 +10,7 @@ use std::task::{Context, Poll, Waker};
 
 use bytes::{Buf, BytesMut};
 use futures_util::future::Either::{Left, Right};
-use tokio::io::{AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
 use crate::limits::CLIENT_WRITE_SLICES_MAX;
 use crate::net::carrier::Carrier;
@@ -143,12 +143,7 @@ fn poll_tls(
     input: &mut BytesMut,
     output: &mut impl Buf,
 ) -> Poll<io::Result<Progress>> {
-    let mut progress = Progress::default();
-    if read > 0
-        && let Poll::Ready(count) = scratch::poll_append(stream, cx, read, input)?
-    {
-        (progress.read, progress.ended) = (count, count == 0);
-    }
+    let mut progress = read_ready(stream, cx, read, input)?;
     progress.written = write_tls(stream, cx, output)?;
     let waits = progress == Progress::default() && !stream.socket().outgrows();
     if waits { Poll::Pending } else { Poll::Ready(Ok(progress)) }
@@ -174,14 +169,25 @@ fn poll_plain(
     input: &mut BytesMut,
     output: &mut impl Buf,
 ) -> Poll<io::Result<Progress>> {
+    let mut progress = read_ready(socket, cx, read, input)?;
+    progress.written = write_ready(socket, cx, output)?;
+    if progress == Progress::default() { Poll::Pending } else { Poll::Ready(Ok(progress)) }
+}
+
+/// Reads once, if something is there and `read` is above 0.
+fn read_ready(
+    stream: &mut (impl AsyncRead + Unpin),
+    cx: &mut Context<'_>,
+    read: usize,
+    input: &mut BytesMut,
+) -> io::Result<Progress> {
     let mut progress = Progress::default();
     if read > 0
-        && let Poll::Ready(count) = scratch::poll_append(socket, cx, read, input)?
+        && let Poll::Ready(count) = scratch::poll_append(stream, cx, read, input)?
     {
         (progress.read, progress.ended) = (count, count == 0);
     }
-    progress.written = write_ready(socket, cx, output)?;
-    if progress == Progress::default() { Poll::Pending } else { Poll::Ready(Ok(progress)) }
+    Ok(progress)
 }
 
 /// Writes until all is gone or the stream takes no more, and returns how much that was.
