@@ -257,8 +257,14 @@ pub const RETAINED_FILTER_BYTES_MAX: usize = 64 * 1024;
 /// go on.
 pub const RETAINED_EXAMINED_MAX: usize = 4096;
 
+/// Topics that one question may take however many others wait. Below this, asking again would cost more than looking.
+pub const RETAINED_EXAMINED_MIN: usize = 512;
+
+/// Topics that the waiting questions share, so that a new one waits about 10 ms for those whose filters match little.
+pub const RETAINED_EXAMINED_SHARED_MAX: usize = 64 * RETAINED_EXAMINED_MAX;
+
 /// Topics that are looked at for all questions together until other work has its turn.
-pub const RETAINED_EXAMINED_PER_PASS_MAX: usize = 8 * 1024;
+pub const RETAINED_EXAMINED_PER_TURN_MAX: usize = 8 * 1024;
 
 /// Connections of a node whose retained messages are being read at once; the others wait in line. One that waits for a silent partition
 /// is not counted.
@@ -283,8 +289,8 @@ pub const RETAINED_HELD_MAX: Duration = Duration::from_millis(300);
 /// Bytes of one node's questions that wait for its send window: over 10,000 of the usual size. The node repeats the rest.
 pub const RETAINED_PARKED_BYTES_MAX: usize = 2 * 1024 * 1024;
 
-/// How long such a question is kept without being repeated. A connection that is still open asks three times meanwhile.
-pub const RETAINED_PARKED_MAX: Duration = Duration::from_secs(1);
+/// How long a question for retained messages waits at the leader without being repeated. A connection that is still open asks three times meanwhile.
+pub const RETAINED_UNREPEATED_MAX: Duration = Duration::from_secs(1);
 
 /// How long live messages wait behind retained ones that make no progress. A partition without a leader must not stop a
 /// subscriber's other traffic for longer than an election takes.

@@ -5,7 +5,6 @@
 //! Invariants: a topic without a message is not here; an expired message is never read.
 //! Limits: `PartitionConfig::retained_max`. Spec: MQTT 5, 3.3.1.3.
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
@@ -16,8 +15,10 @@ use crate::expiry::Expires;
 use crate::ids::{LogIndex, MessageRef, Timestamp};
 use crate::wire::{DecodeError, Reader};
 use registers::Registers;
+use search::Search;
 
 mod registers;
+mod search;
 
 /// The retained message of a topic.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -125,36 +126,20 @@ impl Retained {
         now: Timestamp,
         until: LogIndex,
     ) -> RetainedSlice {
-        let mut items = Vec::new();
-        let mut examined = 0;
-        let mut from = match after {
-            Some(after) => Bound::Excluded(Cow::Borrowed(after)),
-            None => Bound::Included(Cow::Borrowed(literal_start(filter))),
-        };
-        while items.len() < max {
-            let mut skip = None;
-            for (topic, message) in self.topics.iter_from(from.as_ref().map(|from| &**from)) {
-                examined += 1;
-                match compare(filter, topic) {
-                    Comparison::Match if message.expires.is_past(now) || message.message.index > until => {}
-                    Comparison::Match => {
-                        let name = topic_name(topic).expect("only valid topic names are stored");
-                        items.push((name, message.message, message.expires.remaining_s(now)));
-                    }
-                    Comparison::Next => {}
-                    Comparison::SkipTo(next) => skip = Some(next),
-                    Comparison::End => return RetainedSlice { items, resume: None, examined },
-                }
-                if items.len() == max || examined == examined_max {
-                    return RetainedSlice { items, resume: topic_name(topic), examined };
-                }
-                if skip.is_some() {
-                    break;
-                }
+        let (mut items, mut examined) = (Vec::new(), 0);
+        let mut search = Search::new(&self.topics, filter, after);
+        while items.len() < max
+            && let Some((topic, found)) = search.next()
+        {
+            examined += 1;
+            let is_wanted =
+                |found: &RetainedMessage| !found.expires.is_past(now) && found.message.index <= until;
+            if let Some(RetainedMessage { message, expires }) = found.filter(is_wanted) {
+                let name = topic_name(topic).expect("only valid topic names are stored");
+                items.push((name, message, expires.remaining_s(now)));
             }
-            match skip {
-                Some(next) => from = Bound::Included(Cow::Owned(next)),
-                None => return RetainedSlice { items, resume: None, examined },
+            if items.len() == max || examined == examined_max {
+                return RetainedSlice { items, resume: topic_name(topic), examined };
             }
         }
         RetainedSlice { items, resume: None, examined }
@@ -253,79 +238,6 @@ pub(crate) fn topic_name(topic: &str) -> Option<TopicName> {
     TopicName::new(Text::parse(topic).ok()?).ok()
 }
 
-/// How a topic stands to a filter, and where the next one that can match is.
-#[derive(PartialEq, Debug)]
-enum Comparison {
-    Match,
-    /// No match; the next topic may be one.
-    Next,
-    /// No match before this topic.
-    SkipTo(String),
-    /// No match here or later.
-    End,
-}
-
-/// What all topics begin with that match the filter: no other topic before it does.
-fn literal_start(filter: &str) -> &str {
-    let start = filter.split_once(['+', '#']).map_or(filter, |(start, _)| start);
-    // `a/#` matches `a` too [MQTT-4.7.1-2].
-    if filter.get(start.len()..) == Some("#") { start.strip_suffix('/').unwrap_or(start) } else { start }
-}
-
-/// Compares level by level [MQTT-4.7.1-1]. Where a literal level differs, all topics up to the next place where it
-/// can be equal are skipped, so that reading costs by what matches and not by what is stored.
-fn compare(filter: &str, topic: &str) -> Comparison {
-    if topic.starts_with('$') && (filter.starts_with('+') || filter.starts_with('#')) {
-        // Topics with `$` are together: go on behind them [MQTT-4.7.2-1].
-        return Comparison::SkipTo("%".to_owned());
-    }
-    let mut wildcard_before = false;
-    let mut levels = filter.split('/');
-    let mut at = 0;
-    loop {
-        let rest = topic.get(at..);
-        let Some(wanted) = levels.next() else {
-            // The filter is used up: a match when the topic is too. Else nothing below matches either.
-            return match (rest, topic.get(..at.saturating_sub(1))) {
-                (None, _) | (_, None) => Comparison::Match,
-                (Some(_), Some(parent)) if wildcard_before => Comparison::SkipTo(format!("{parent}0")),
-                (Some(_), Some(_)) => Comparison::End,
-            };
-        };
-        if wanted == "#" {
-            return Comparison::Match;
-        }
-        let Some(rest) = rest else { return Comparison::Next };
-        let level = rest.split('/').next().unwrap_or_default();
-        if wanted == "+" {
-            wildcard_before = true;
-        } else if wanted != level {
-            let prefix = topic.get(..at).unwrap_or_default();
-            return differing(prefix, wanted, rest, wildcard_before);
-        }
-        at += level.len() + 1;
-    }
-}
-
-/// `rest` is the topic after `prefix`; its first level is not `wanted`.
-fn differing(prefix: &str, wanted: &str, rest: &str, wildcard_before: bool) -> Comparison {
-    if rest < wanted {
-        return Comparison::SkipTo(format!("{prefix}{wanted}"));
-    }
-    let below = format!("{wanted}/");
-    if *rest < *below {
-        return Comparison::SkipTo(format!("{prefix}{below}"));
-    }
-    if !wildcard_before {
-        return Comparison::End;
-    }
-    // Everything with this prefix comes before the prefix with the character after `/`.
-    match prefix.strip_suffix('/') {
-        Some(parent) => Comparison::SkipTo(format!("{parent}0")),
-        None => Comparison::Next,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -343,6 +255,22 @@ mod tests {
         now: u64,
     ) -> Vec<RetainedItem> {
         retained.slice(filter, after, (max, usize::MAX), Timestamp(now), LogIndex(u64::MAX)).items
+    }
+
+    /// All topics that match, from slices that each look at so many.
+    fn in_slices(retained: &Retained, filter: &str, examined_max: usize) -> (Vec<String>, usize) {
+        let (mut found, mut examined, mut after) = (Vec::new(), 0, None::<TopicName>);
+        loop {
+            let from = after.as_ref().map(TopicName::as_str);
+            let slice =
+                retained.slice(filter, from, (usize::MAX, examined_max), Timestamp(0), LogIndex(u64::MAX));
+            assert!(slice.examined <= examined_max);
+            found.extend(topics(&slice.items));
+            (examined, after) = (examined + slice.examined, slice.resume);
+            if after.is_none() {
+                return (found, examined);
+            }
+        }
     }
 
     fn topics(page: &[RetainedItem]) -> Vec<String> {
@@ -400,6 +328,13 @@ mod tests {
                 }
             }
             assert_eq!(paged, expected, "{filter} in pages");
+            for examined_max in [1, 2, 5] {
+                assert_eq!(
+                    in_slices(&retained, &filter, examined_max).0,
+                    expected,
+                    "{filter} by {examined_max}"
+                );
+            }
         }
     }
 
@@ -413,6 +348,24 @@ mod tests {
             let slice = retained.slice(filter, None, (9, usize::MAX), Timestamp(0), LogIndex(u64::MAX));
             assert_eq!(slice.items.len(), found, "{filter}");
             assert!(slice.examined <= 3, "{filter}: {} topics", slice.examined);
+        }
+    }
+
+    #[test]
+    fn long_skips_are_not_walked_even_after_short_ones() {
+        let mut retained = Retained::default();
+        let sizes = [1, 2, 3, 1000, 17, 1000, 1000, 1, 16, 18, 1000];
+        let site = |number: usize| format!("site{number:02}");
+        for (number, size) in sizes.into_iter().enumerate() {
+            (0..size)
+                .for_each(|n| put(&mut retained, &format!("{}/{n:04}/state", site(number)), Expires::NEVER));
+        }
+        for device in [0, 1, 16, 17, 500] {
+            let sites = (0..sizes.len()).filter(|number| device < sizes[*number]);
+            let expected = Vec::from_iter(sites.map(|number| format!("{}/{device:04}/state", site(number))));
+            let (found, examined) = in_slices(&retained, &format!("+/{device:04}/state"), usize::MAX);
+            assert_eq!(found, expected);
+            assert!(examined < 200, "device {device}: {examined} topics");
         }
     }
 

@@ -39,6 +39,7 @@ mod answers;
 mod fetches;
 mod large;
 mod parked;
+mod proven;
 mod reads;
 
 /// Low bits of a query's number that count; the incarnation is above. More than one incarnation can ask.
@@ -100,6 +101,15 @@ impl RetainedReads {
             self.readers.entry(conn).or_default().add(subscriptions, bounds);
             self.begun.insert(conn);
         }
+    }
+
+    pub(super) fn begin_turn(&mut self) {
+        self.questions.begin_turn();
+    }
+
+    /// Whether this turn has looked at as many topics as it may.
+    pub(super) fn has_searched_enough(&self) -> bool {
+        self.questions.has_searched_enough()
     }
 
     pub(super) fn leadership_ended(&mut self, group: GroupId) {

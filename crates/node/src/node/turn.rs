@@ -2,7 +2,7 @@
 //!
 //! Owns: the order of work in a pass, and what each effect of an entry leads to.
 //! Invariants: most passes concern one message, so a part with nothing to do returns before it builds or walks anything.
-//! Limits: `PASSES_PER_TURN_MAX`, one step of copies. See: docs/decisions/0076-copies-are-made-in-steps.md.
+//! Limits: `PASSES_PER_TURN_MAX`, one step of copies, `RETAINED_EXAMINED_PER_TURN_MAX`. See: docs/decisions/0076-copies-are-made-in-steps.md.
 
 use core::time::Duration;
 
@@ -25,6 +25,7 @@ impl Node {
         self.now = now;
         self.turn.copies_left = self.copies_per_step();
         self.pace.begin_turn(self.copies_per_step());
+        self.retained.begin_turn();
         // Each pass may hand this node messages to itself.
         for _ in 0..limits::PASSES_PER_TURN_MAX {
             self.move_line();
@@ -36,7 +37,7 @@ impl Node {
             self.turn_site(now);
             self.start_rounds();
             self.move_barrier();
-            let is_last = self.turn.copies_left == 0;
+            let is_last = self.turn.copies_left == 0 || self.retained.has_searched_enough();
             self.collect(now);
             self.tell_time_news();
             self.finish_pass(now);

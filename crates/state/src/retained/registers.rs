@@ -6,7 +6,7 @@
 //! See: docs/decisions/0099-state-is-laid-out-for-the-cache.md.
 
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
+use std::collections::btree_map::{Entry, Range};
 use std::ops::Bound;
 
 use super::RetainedMessage;
@@ -68,6 +68,17 @@ impl Register {
     }
 }
 
+/// Topics with their messages.
+pub(super) struct Iter<'a>(Range<'a, Box<str>, Register>);
+
+impl<'a> Iterator for Iter<'a> {
+    type Item = (&'a str, RetainedMessage);
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.0.next().map(|(topic, register)| (&**topic, register.message()))
+    }
+}
+
 impl Registers {
     /// From all topics of a checkpoint. They are sorted, so this searches for none of them, and fills the nodes of the tree.
     pub(super) fn restore(topics: Vec<(Box<str>, RetainedMessage)>) -> Self {
@@ -84,12 +95,8 @@ impl Registers {
     }
 
     /// In byte order of the topics, from a bound on.
-    pub(super) fn iter_from<'a>(
-        &'a self,
-        from: Bound<&str>,
-    ) -> impl Iterator<Item = (&'a str, RetainedMessage)> + use<'a> {
-        let topics = self.topics.range::<str, _>((from, Bound::Unbounded));
-        topics.map(|(topic, register)| (&**topic, register.message()))
+    pub(super) fn iter_from(&self, from: Bound<&str>) -> Iter<'_> {
+        Iter(self.topics.range::<str, _>((from, Bound::Unbounded)))
     }
 
     /// Stores a message; returns the one it replaces.

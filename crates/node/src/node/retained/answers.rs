@@ -3,21 +3,22 @@
 //! Owns: the questions that wait for a proof of leadership, and their answers. Does not: ask; see `reads` and `retained_bounds`.
 //! Invariants: a question is answered after a proof that began no earlier than it was asked, so that whoever subscribed after the PUBACK of a retained
 //! message sees that or a newer one; all that wait share one proof; answers that take long to find leave room for other work.
-//! Limits: `RETAINED_EXAMINED_MAX` for one question, `RETAINED_EXAMINED_PER_PASS_MAX` for all of a pass. A node has one question of each
-//! partition out for each of its connections, and `RETAINED_READERS_MAX` of these at once. Spec: contract D9.
+//! Limits: `RETAINED_EXAMINED_MAX` for one question, or its share of `RETAINED_EXAMINED_SHARED_MAX`; `RETAINED_EXAMINED_PER_TURN_MAX` for all.
+//! A node has one question of each partition out for each of its connections. Spec: contract D9.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 use quorate_codec::{TopicFilter, TopicName};
 use quorate_state::{GroupId, NodeId, Partition, RetainedLook};
 
 use super::parked::Parked;
+use super::proven::{Asker, Proven};
 use super::reads::ASK_AGAIN_AFTER;
 use crate::consensus::group::Group;
 use crate::limits::{
-    RETAINED_EXAMINED_MAX, RETAINED_EXAMINED_PER_PASS_MAX, RETAINED_PAGE_BYTES_MAX,
-    RETAINED_PAGE_MESSAGES_MAX,
+    RETAINED_EXAMINED_MAX, RETAINED_EXAMINED_MIN, RETAINED_EXAMINED_PER_TURN_MAX,
+    RETAINED_EXAMINED_SHARED_MAX, RETAINED_PAGE_BYTES_MAX, RETAINED_PAGE_MESSAGES_MAX,
 };
 use crate::node::Node;
 use crate::node::retained_bounds::NOTHING_RETAINED;
@@ -57,9 +58,6 @@ impl Wanted {
     }
 }
 
-/// Who asks, and the number of the question there.
-type Asker = (NodeId, u64);
-
 /// A proof of leadership that is underway.
 #[derive(Debug)]
 struct Round {
@@ -75,20 +73,37 @@ pub(super) struct Questions {
     waiting: BTreeMap<GroupId, BTreeMap<Asker, Wanted>>,
     rounds: BTreeMap<GroupId, Round>,
     /// To be answered.
-    proven: VecDeque<(GroupId, Asker, Wanted)>,
+    proven: Proven<(GroupId, Wanted)>,
     /// To be answered when the send window to their node opens.
     parked: BTreeMap<NodeId, Parked<(GroupId, Wanted)>>,
+    /// Topics that were looked at in this turn.
+    examined: usize,
 }
 
 impl Questions {
+    pub(super) fn begin_turn(&mut self) {
+        self.examined = 0;
+    }
+
+    pub(super) fn has_searched_enough(&self) -> bool {
+        self.examined >= RETAINED_EXAMINED_PER_TURN_MAX
+    }
+
+    /// How many topics a question may take. Each filter gets some, because the next question would have to repeat the rest.
+    fn share(&self, filters: usize) -> usize {
+        let fair = RETAINED_EXAMINED_SHARED_MAX / (self.proven.len() + 1);
+        fair.max(2 * filters).clamp(RETAINED_EXAMINED_MIN, RETAINED_EXAMINED_MAX)
+    }
+
     pub(super) fn leadership_ended(&mut self, group: GroupId) {
         self.waiting.remove(&group);
         self.rounds.remove(&group);
-        self.proven.retain(|(of, ..)| *of != group);
+        self.proven.retain(|(of, _)| *of != group);
         self.parked.values_mut().for_each(|parked| parked.retain(|(of, _)| *of != group));
     }
 
     pub(super) fn tick(&mut self, now: Duration) {
+        self.proven.expire(now);
         self.parked.values_mut().for_each(|parked| parked.expire(now));
         self.parked.retain(|_, parked| !parked.is_empty());
     }
@@ -110,7 +125,7 @@ impl Questions {
             return Some((group, (from, query), wanted));
         }
         loop {
-            let (group, (from, query), wanted) = self.proven.pop_front()?;
+            let ((from, query), (group, wanted)) = self.proven.pop()?;
             if matches!(wanted, Wanted::Bound(_)) || windows.is_open((from, Traffic::Retained)) {
                 return Some((group, (from, query), wanted));
             }
@@ -152,7 +167,7 @@ impl Node {
     ) {
         let wanted = Wanted::Bound(filters);
         if self.groups.get(&id).zip(confirms).is_some_and(|(group, term)| group.is_confirmed_by(from, term)) {
-            self.retained.questions.proven.push_back((id, (from, query), wanted));
+            self.retained.questions.proven.push((from, query), (id, wanted), self.now);
         } else {
             self.retained_asked(from, id, query, wanted);
         }
@@ -184,14 +199,13 @@ impl Node {
         let Questions { rounds, proven, .. } = &mut self.retained.questions;
         if rounds.get(&id).is_some_and(|round| round.number == number) {
             let questions = rounds.remove(&id).into_iter().flat_map(|round| round.questions);
-            proven.extend(questions.map(|(asker, wanted)| (id, asker, wanted)));
+            questions.for_each(|(asker, wanted)| proven.push(asker, (id, wanted), self.now));
         }
     }
 
-    /// Answers what is proven, for as long as a pass may take.
+    /// Answers what is proven, for as long as a turn may take.
     pub(in crate::node) fn answer_retained(&mut self) {
-        let mut examined = 0;
-        while examined < RETAINED_EXAMINED_PER_PASS_MAX
+        while !self.retained.questions.has_searched_enough()
             && let Some((id, (from, query), wanted)) = self.retained.questions.next(&self.windows, self.now)
         {
             let Some(partition) = self.groups.get(&id).and_then(|group| group.machine().partition()) else {
@@ -205,7 +219,7 @@ impl Node {
                     // No message fits, so the search stops at the first match and reads no body.
                     let room = RetainedRoom { messages: 1, bytes: 1 };
                     let (found, looked) = self.find_retained(id, partition, &wishes, None, room);
-                    examined += looked;
+                    self.retained.questions.examined += looked;
                     let has_none = !wishes.is_empty() && found.done as usize == wishes.len();
                     PeerMessage::RetainedBound {
                         query,
@@ -219,7 +233,7 @@ impl Node {
                     };
                     let wish = std::slice::from_ref(&wish);
                     let (mut found, looked) = self.find_retained(id, partition, wish, after.as_ref(), room);
-                    examined += looked;
+                    self.retained.questions.examined += looked;
                     if found.messages.is_empty() && found.done == 0 && found.after == after {
                         let alone = RetainedRoom { messages: 1, bytes: 0 };
                         found = self.find_retained(id, partition, wish, after.as_ref(), alone).0;
@@ -230,7 +244,7 @@ impl Node {
                 }
                 Wanted::Batch { filters, after, room } => {
                     let (found, looked) = self.find_retained(id, partition, &filters, after.as_ref(), room);
-                    examined += looked;
+                    self.retained.questions.examined += looked;
                     self.charge_retained(from, id, &found);
                     PeerMessage::RetainedFound { query, found }
                 }
@@ -257,9 +271,10 @@ impl Node {
         let stamp = self.groups.get(&id).map(|group| group.stamp(self.now)).unwrap_or_default();
         let (mut messages, mut bytes, mut examined) = (Vec::new(), 0_u32, 0_usize);
         let messages_max = usize::try_from(room.messages).unwrap_or(usize::MAX).max(1);
+        let share = self.retained.questions.share(filters.len());
         for (number, RetainedWish { filter, until }) in (0_u32..).zip(filters) {
             let mut last = after.filter(|_| number == 0).cloned();
-            let (max, examined_max) = (messages_max - messages.len(), RETAINED_EXAMINED_MAX - examined);
+            let (max, examined_max) = (messages_max - messages.len(), share - examined);
             let look = RetainedLook { max, examined_max, until: *until };
             let slice = partition.retained(filter, last.as_ref(), look, stamp);
             examined += slice.examined.max(1);
@@ -281,7 +296,7 @@ impl Node {
                     examined,
                 );
             }
-            if messages.len() >= messages_max || examined >= RETAINED_EXAMINED_MAX {
+            if messages.len() >= messages_max || examined >= share {
                 return (RetainedFound { messages, done: number + 1, after: None, large: None }, examined);
             }
         }

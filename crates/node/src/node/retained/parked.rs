@@ -2,12 +2,12 @@
 //!
 //! A node repeats a question under the same number until it has the answer, so forgetting one loses nothing.
 //! Invariants: a repeated question is held once; the oldest is answered first and displaced last.
-//! Limits: `RETAINED_PARKED_BYTES_MAX`, `RETAINED_PARKED_MAX`.
+//! Limits: `RETAINED_PARKED_BYTES_MAX`, `RETAINED_UNREPEATED_MAX`.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use crate::limits::{RETAINED_PARKED_BYTES_MAX, RETAINED_PARKED_MAX};
+use crate::limits::{RETAINED_PARKED_BYTES_MAX, RETAINED_UNREPEATED_MAX};
 
 #[derive(Debug)]
 struct Slot<Q> {
@@ -57,7 +57,7 @@ impl<Q> Parked<Q> {
 
     /// Forgets the questions that are no longer repeated, because their connections have closed.
     pub(super) fn expire(&mut self, now: Duration) {
-        self.retain_slots(|slot| now < slot.asked_at + RETAINED_PARKED_MAX);
+        self.retain_slots(|slot| now < slot.asked_at + RETAINED_UNREPEATED_MAX);
     }
 
     fn retain_slots(&mut self, keep: impl Fn(&Slot<Q>) -> bool) {
@@ -91,9 +91,9 @@ mod tests {
     fn question_that_is_not_repeated_frees_its_room() {
         let mut parked = Parked::default();
         ask(&mut parked, &[1, 2, 3], Duration::ZERO);
-        ask(&mut parked, &[2], RETAINED_PARKED_MAX / 2);
-        parked.expire(RETAINED_PARKED_MAX);
-        ask(&mut parked, &[4, 5], RETAINED_PARKED_MAX);
+        ask(&mut parked, &[2], RETAINED_UNREPEATED_MAX / 2);
+        parked.expire(RETAINED_UNREPEATED_MAX);
+        ask(&mut parked, &[4, 5], RETAINED_UNREPEATED_MAX);
         assert_eq!(answer_all(&mut parked), [2, 4, 5]);
     }
 }

@@ -1,6 +1,9 @@
 //! Retained messages for new subscriptions: when SUBACK leaves, what is asked of whom, and how much comes at once.
 
+use std::ops::Range;
+
 use super::*;
+use crate::peer::{RetainedRoom, RetainedWish};
 
 const READ: u8 = 25;
 const READ_SINGLY: u8 = 13;
@@ -440,4 +443,60 @@ fn question_for_a_bound_confirms_only_the_leader_of_its_term() {
         world.network.iter().any(|(_, _, message)| matches!(message, PeerMessage::RetainedBound { .. }))
     });
     assert_eq!(answered_at_once, [false, false, true, false]);
+}
+
+/// A single node whose first partition has twice the topics that one question may look at.
+fn with_many_topics() -> World {
+    let mut world = World::new(1);
+    world.until("ready", World::ready);
+    let all = (0..).map(|number| format!("r/{number}/state"));
+    let own = all.filter(|topic| partition_of_topic(topic, cluster_config().partitions) == GroupId(1));
+    retain(&mut world, 1, 1, &Vec::from_iter(own.take(2 * limits::RETAINED_EXAMINED_MAX)), 1);
+    world
+}
+
+/// Hands that node questions with these numbers, as from a peer, whose filter makes it look at every topic.
+fn ask_in_vain(world: &mut World, queries: Range<u64>) {
+    let (now, node) = (world.now, &mut world.members.get_mut(&NodeId(1)).unwrap().node);
+    node.peers_up.insert(NodeId(2));
+    for query in queries {
+        let filters =
+            vec![RetainedWish { filter: subscription("r/+/alarm").filter, until: LogIndex(u64::MAX) }];
+        let room = RetainedRoom { messages: 1, bytes: 100 };
+        let question = PeerMessage::RetainedRead { group: GroupId(1), query, filters, after: None, room };
+        node.step(Event::Peer(NodeId(2), question), now);
+    }
+}
+
+/// The numbers of the questions that one turn answers.
+fn answered_in_a_turn(world: &mut World) -> Vec<u64> {
+    let (now, node) = (world.now, &mut world.members.get_mut(&NodeId(1)).unwrap().node);
+    node.turn(now);
+    let answered = |action| match action {
+        Action::Send(_, PeerMessage::RetainedFound { query, .. }) => Some(query),
+        _ => None,
+    };
+    std::iter::from_fn(|| node.poll_action()).filter_map(answered).collect()
+}
+
+#[test]
+fn searches_leave_each_turn_short_and_a_repeated_one_is_answered_once() {
+    let mut world = with_many_topics();
+    let per_turn = limits::RETAINED_EXAMINED_PER_TURN_MAX / limits::RETAINED_EXAMINED_MAX;
+    ask_in_vain(&mut world, 0..40);
+    let mut answered = answered_in_a_turn(&mut world);
+    assert_eq!(answered.len(), per_turn);
+    ask_in_vain(&mut world, 20..40);
+    while world.members[&NodeId(1)].node.has_work() {
+        answered.extend(answered_in_a_turn(&mut world));
+    }
+    assert_eq!(answered, Vec::from_iter(0..40));
+}
+
+#[test]
+fn searches_are_shorter_while_many_wait() {
+    let mut world = with_many_topics();
+    ask_in_vain(&mut world, 0..1000);
+    let per_turn = limits::RETAINED_EXAMINED_PER_TURN_MAX / limits::RETAINED_EXAMINED_MIN;
+    assert_eq!(answered_in_a_turn(&mut world).len(), per_turn);
 }

@@ -204,7 +204,7 @@ fn retained_message_is_not_sent_for_clients_that_have_left() {
     for conn in 1..=20 {
         trio.world.request(trio.follower, conn, ClientRequest::Closed { expiry: None, normal: false });
     }
-    let later = trio.world.now + 2 * limits::RETAINED_PARKED_MAX;
+    let later = trio.world.now + 2 * limits::RETAINED_UNREPEATED_MAX;
     trio.world.until("forgotten", |world| world.now >= later);
     let rounds = trio.rounds();
     assert!(rounds[1..].iter().sum::<usize>() < MESSAGE_BYTES, "{rounds:?}");
@@ -213,7 +213,7 @@ fn retained_message_is_not_sent_for_clients_that_have_left() {
 #[test]
 fn retained_message_waits_for_the_link_and_is_sent_once_however_often_it_is_asked_for() {
     let mut trio = with_retained_readers();
-    let later = trio.world.now + 2 * limits::RETAINED_PARKED_MAX;
+    let later = trio.world.now + 2 * limits::RETAINED_UNREPEATED_MAX;
     trio.world.until("asked again", |world| world.now >= later);
     let rounds = trio.rounds();
     assert!(rounds.iter().all(|bytes| *bytes <= ROUND_BYTES_MAX), "{rounds:?}");
