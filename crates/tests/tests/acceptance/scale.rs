@@ -247,6 +247,36 @@ fn million_retained_topics_are_all_given_to_one_filter() {
     }
 }
 
+/// The filter matches next to nothing, but each partition has to look at all its topics to know that.
+#[test]
+#[ignore = "minutes long; see CONTRIBUTING.md"]
+fn messages_flow_while_dashboards_search_a_million_retained_topics() {
+    for count in [100_000, 1_000_000] {
+        let mut run = Run::start("searched", count);
+        let states: Vec<String> = (0..count).map(|number| format!("plant/{number}/state")).collect();
+        // These come last in the order of a search.
+        let alarms: Vec<String> =
+            (count - 100..count).map(|number| format!("plant/{number}/alarm")).collect();
+        publish(&run.cluster, &states, true, 0);
+        publish(&run.cluster, &alarms, true, 0);
+        let open =
+            |number| connect(&run.cluster, number, &Connect::transient(&format!("dashboard-{number}"))).0;
+        let mut dashboards: Vec<Raw> = (0..CLIENTS).map(open).collect();
+        let took = run.watch("gap", |_| {
+            let begin = Instant::now();
+            dashboards.iter_mut().for_each(|raw| raw.subscribe("plant/+/alarm").unwrap());
+            for raw in &mut dashboards {
+                let mut got: Vec<String> = alarms.iter().map(|_| raw.receive().unwrap().topic).collect();
+                got.sort_unstable();
+                assert_eq!(got, alarms);
+            }
+            begin.elapsed()
+        });
+        run.line += &format!(" search {} ms;", took.as_millis());
+        run.end();
+    }
+}
+
 /// Devices report in any order, but a filter gets their topics sorted. The larger set outgrows the cache.
 #[test]
 #[ignore = "minutes long; see CONTRIBUTING.md"]
