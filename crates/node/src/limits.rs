@@ -260,7 +260,7 @@ pub const RETAINED_EXAMINED_MAX: usize = 4096;
 /// Topics that one question may take however many others wait. Below this, asking again would cost more than looking.
 pub const RETAINED_EXAMINED_MIN: usize = 512;
 
-/// Topics that the waiting questions share, so that a new one waits about 10 ms for those whose filters match little.
+/// Topics that the waiting questions share, so that a new one is soon answered: at 100 ns for each, they take 26 ms.
 pub const RETAINED_EXAMINED_SHARED_MAX: usize = 64 * RETAINED_EXAMINED_MAX;
 
 /// Topics that are looked at for all questions together until other work has its turn.
