@@ -1,7 +1,7 @@
 //! Finds the topics that match a filter, among topics in byte order.
 //!
 //! Where a literal level differs, the topics up to the next place where it can be equal are skipped. That place is often the very next
-//! topic, as for `plant/+/alarm`, and a search from the root of the tree costs as much as ten steps.
+//! topic, as for `plant/+/alarm`, and a search from the root of the tree costs several steps.
 //! Owns: matching, and the choice between stepping and seeking. Does not: know about time or pages.
 //! Invariants: no matching topic is skipped; each item costs at most one seek. Spec: MQTT 5, 4.7.
 
@@ -89,7 +89,7 @@ fn literal_start(filter: &str) -> &str {
     if filter.get(start.len()..) == Some("#") { start.strip_suffix('/').unwrap_or(start) } else { start }
 }
 
-/// The first level, and what follows its separator. Levels are too short for the vector search of `str::split` to pay.
+/// The first level, and what follows its separator.
 fn split_level(levels: &str) -> (&str, Option<&str>) {
     let end = levels.bytes().position(|byte| byte == b'/').unwrap_or(levels.len());
     (levels.get(..end).unwrap_or_default(), levels.get(end + 1..))

@@ -1,6 +1,6 @@
 //! The questions about retained messages that a leader may answer, in the order of their proofs.
 //!
-//! Nodes repeat a question that waits for long. Answering each repeat would make the others wait longer, and be repeated more often.
+//! Nodes repeat a question that waits long. Answering each repeat would make the others wait longer, and be repeated more often.
 //! Invariants: a question stands in line once, and keeps its place when it is repeated. Limits: `RETAINED_UNREPEATED_MAX`.
 
 use core::time::Duration;
