@@ -9,7 +9,6 @@ pub mod connection_limits;
 pub mod context;
 mod end_reason;
 pub mod handshake;
-pub mod handshake_threads;
 mod http;
 pub mod large_packets;
 pub mod linger;

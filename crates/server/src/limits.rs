@@ -258,10 +258,10 @@ pub const TLS_BULK_OUTPUT_BYTES_MAX: usize = 64 * 1024;
 /// Bytes that TLS asks its socket for at least, and during a handshake.
 pub const TLS_READ_BYTES_MIN: usize = 4 * 1024;
 
-/// Steps of TLS handshakes that are computed at once, if the machine has as many cores. Others wait.
+/// Steps of TLS handshakes and signatures of tokens that are computed at once, if the machine has as many cores. Others wait.
 pub const HANDSHAKE_THREADS_MAX: usize = 16;
 
-/// New TLS handshakes that wait for those threads; TLS listeners then accept nobody. It is more than one address may have.
+/// New TLS handshakes and tokens that wait for those threads; TLS listeners then accept nobody. It is more than one address may have.
 pub const HANDSHAKES_QUEUED_MAX: usize = 512;
 
 /// New connections of one address in a second on one listener, unless it is configured.

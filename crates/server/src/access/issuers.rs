@@ -22,7 +22,7 @@ use quorate_api::Clause;
 
 use crate::access::issuers::secrets::Secrets;
 use crate::access::issuers::token::Token;
-pub use crate::access::issuers::token::{TokenError, looks_like_token};
+pub use crate::access::issuers::token::{TokenError, looks_like_token, takes_public_key};
 
 /// The part of the issuers that is not replicated.
 #[derive(Default)]

@@ -18,13 +18,13 @@ use tokio::sync::watch;
 
 use crate::access::Access;
 use crate::clients::admission::Admission;
-use crate::clients::handshake_threads::HandshakeThreads;
 use crate::clients::large_packets::LargePackets;
 use crate::clients::linger::Lingering;
 use crate::inbox::question::Question;
 use crate::inbox::{Haste, Inbox};
 use crate::limits::SMALL_PACKET_BYTES_MAX;
 use crate::process::clock::Clock;
+use crate::process::handshake_threads::HandshakeThreads;
 use crate::status::diagnostics::Diagnostics;
 use crate::status::metrics::Metrics;
 use crate::status::opentelemetry::Telemetry;
@@ -68,7 +68,7 @@ pub struct ClientContext {
     pub large_packets: LargePackets,
     /// Closed connections whose input is still being discarded.
     pub lingering: Lingering,
-    /// Where TLS handshakes are computed.
+    /// Where TLS handshakes are computed, and tokens checked.
     pub handshake_threads: HandshakeThreads,
 }
 

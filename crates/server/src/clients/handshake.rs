@@ -16,7 +16,6 @@ use tokio::io::AsyncReadExt;
 
 use crate::clients::authentication::{CertificateIdentity, IdentityError};
 use crate::clients::connection_limits::Pass;
-use crate::clients::handshake_threads::HandshakeThreads;
 use crate::net::carrier::Carrier;
 use crate::net::proxy_header::{Parsed, ProxyError, ProxyHeader, parse};
 use crate::net::revocation::ChainMarks;
@@ -26,6 +25,7 @@ use crate::net::transport::Transport;
 use crate::net::websocket::{UpgradeError, WebSocket};
 use crate::net::wrong_protocol::WrongProtocol;
 use crate::process::clock::Clock;
+use crate::process::handshake_threads::HandshakeThreads;
 use crate::status::metrics::Refusal;
 
 /// What is spoken before MQTT.

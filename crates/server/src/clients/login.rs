@@ -9,7 +9,7 @@ use std::task::{Context, Poll, ready};
 
 use quorate_node::client::{Login, Verdict};
 
-use crate::access::logins::{Answer, Examiner, Exchange};
+use crate::access::logins::examiner::{Answer, Examiner, Exchange};
 use crate::access::wall_time;
 use crate::clients::context::ClientContext;
 
@@ -31,9 +31,8 @@ impl LoginSteps {
         };
         let check = async move {
             let examiner = Examiner {
-                logins: &shared.access.logins,
-                definitions: &shared.access.definitions,
-                issuers: &shared.access.issuers,
+                access: &shared.access,
+                threads: &shared.handshake_threads,
                 metrics: &shared.metrics,
                 calendar: wall_time,
             };

@@ -500,3 +500,15 @@ fn searches_are_shorter_while_many_wait() {
     let per_turn = limits::RETAINED_EXAMINED_PER_TURN_MAX / limits::RETAINED_EXAMINED_MIN;
     assert_eq!(answered_in_a_turn(&mut world).len(), per_turn);
 }
+
+#[test]
+fn search_that_nobody_repeats_is_not_made() {
+    let mut world = with_many_topics();
+    ask_in_vain(&mut world, 0..40);
+    answered_in_a_turn(&mut world);
+    world.now += limits::RETAINED_UNREPEATED_MAX;
+    ask_in_vain(&mut world, 39..40);
+    answered_in_a_turn(&mut world);
+    world.members.get_mut(&NodeId(1)).unwrap().node.step(Event::Tick, world.now);
+    assert_eq!(answered_in_a_turn(&mut world), [39]);
+}

@@ -58,6 +58,14 @@ pub fn looks_like_token(password: &[u8]) -> bool {
     start.is_some_and(|start| start.starts_with(b"{")) && parts.count() == 2
 }
 
+/// Whether checking a token may take a public key, which is too slow for the threads that serve clients.
+pub fn takes_public_key(token: &[u8]) -> bool {
+    Token::parse(token)
+        .ok()
+        .and_then(|token| token.algorithm())
+        .is_some_and(|algorithm| !algorithm.is_shared())
+}
+
 /// A token whose signature has not been checked.
 pub(super) struct Token<'a> {
     header: Map<String, Value>,

@@ -3,13 +3,19 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use aws_lc_rs::{hmac, pbkdf2};
+use aws_lc_rs::{digest, hmac, pbkdf2};
 use data_encoding::BASE64;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
-use quorate_access::{Changes, Credential, User};
+use parking_lot::RwLock;
+use quorate_access::{Changes, Credential, Issuer, Salt, User, Verifier};
+use serde_json::{Value, json};
 
 use super::*;
+use crate::access::definitions::Definitions;
+use crate::access::issuers::document;
+use crate::access::logins::pool::Pool;
+use crate::access::logins::{CHOSEN_PASSWORD_BYTES, Logins};
 
 const NOW: WallTime = WallTime(1_000);
 
@@ -17,9 +23,8 @@ const NOW: WallTime = WallTime(1_000);
 const UNSIGNED: &str = "eyJhbGciOiJub25lIn0.e30.";
 
 struct Bench {
-    logins: Logins,
-    definitions: RwLock<Definitions>,
-    issuers: Issuers,
+    access: Arc<Access>,
+    threads: HandshakeThreads,
     metrics: Arc<Metrics>,
 }
 
@@ -28,23 +33,25 @@ impl Bench {
     fn new(mode: Mode, places: usize) -> Bench {
         let mut definitions = Definitions::default();
         definitions.policy.apply(Changes { mode: Some(mode), ..Changes::default() }).unwrap();
-        Bench {
-            logins: Logins::with_pool(Pool::new(1, places)),
-            definitions: RwLock::new(definitions),
-            issuers: Issuers::default(),
-            metrics: Arc::default(),
-        }
+        let (logins, definitions) = (Logins::with_pool(Pool::new(1, places)), RwLock::new(definitions));
+        let access = Arc::new(Access { logins, definitions, ..Access::default() });
+        Bench { access, threads: HandshakeThreads::new(1), metrics: Arc::default() }
     }
 
     fn set_user(&self, name: &str, verifier: &Verifier, disabled: bool) {
         let credentials = [Credential { verifier: verifier.clone(), until: WallTime::NEVER }].into();
         let users = [(name.parse().unwrap(), Some(User { credentials, disabled, ..User::default() }))].into();
-        self.definitions.write().policy.apply(Changes { users, ..Changes::default() }).unwrap();
+        self.access.definitions.write().policy.apply(Changes { users, ..Changes::default() }).unwrap();
+    }
+
+    fn set_issuer(&self, issuer: Option<Issuer>) {
+        let issuers = [("idp".parse().unwrap(), issuer)].into();
+        self.access.definitions.write().policy.apply(Changes { issuers, ..Changes::default() }).unwrap();
     }
 
     async fn answer(&self, login: Login, exchange: Option<Exchange>) -> Answer {
-        let Bench { logins, definitions, issuers, metrics } = self;
-        Examiner { logins, definitions, issuers, metrics, calendar: || NOW }.answer(login, exchange).await
+        let Bench { access, threads, metrics } = self;
+        Examiner { access, threads, metrics, calendar: || NOW }.answer(login, exchange).await
     }
 
     async fn verdict(&self, user: &str, password: &str) -> Verdict {
@@ -108,7 +115,7 @@ async fn generated_secret_is_proven_without_the_pool_and_its_use_is_noted() {
     let bench = Bench::new(Mode::Enforce, 0);
     let (secret, verifier) = Verifier::generate(random(), Salt(random()));
     bench.set_user("bob", &verifier, false);
-    let last_use = || bench.logins.last_use(&"bob".parse().unwrap(), verifier.fingerprint());
+    let last_use = || bench.access.logins.last_use(&"bob".parse().unwrap(), verifier.fingerprint());
     assert_eq!(last_use(), None);
     assert_eq!(bench.log_in("bob", &secret).now_or_never(), Some(0));
     assert_eq!(last_use(), Some(NOW));
@@ -128,9 +135,9 @@ async fn equal_logins_share_one_hash_which_is_remembered_until_the_credential_ch
     bench.set_user("bob", &slow("new"), false);
     assert_eq!([bench.log_in("bob", "old").await, bench.log_in("bob", "new").await], [0x86, 0]);
 
-    let old_use = || bench.logins.last_use(&"bob".parse().unwrap(), old.fingerprint());
+    let old_use = || bench.access.logins.last_use(&"bob".parse().unwrap(), old.fingerprint());
     assert!(old_use().is_some());
-    bench.logins.sweep(&bench.definitions).await;
+    bench.access.logins.sweep(&bench.access.definitions).await;
     assert!(old_use().is_none());
     assert_eq!(bench.log_in("bob", "new").now_or_never(), Some(0));
 }
@@ -139,7 +146,7 @@ async fn equal_logins_share_one_hash_which_is_remembered_until_the_credential_ch
 async fn login_continues_when_the_equal_one_before_it_gives_up() {
     let bench = Bench::new(Mode::Report, 1);
     bench.set_user("bob", &slow("right"), false);
-    let running = bench.logins.passwords.pool.turn(0).await.unwrap();
+    let running = bench.access.logins.passwords.pool.turn(0).await.unwrap();
     let (mut first, mut second) =
         (Box::pin(bench.log_in("bob", "right")), Box::pin(bench.log_in("bob", "right")));
     assert_eq!([(&mut first).now_or_never(), (&mut second).now_or_never()], [None, None]);
@@ -188,10 +195,34 @@ async fn bad_token_is_not_authorized_unless_it_is_the_password_of_the_user() {
 }
 
 #[tokio::test]
+async fn only_a_public_key_waits_for_a_thread_and_its_issuer_must_still_exist_then() {
+    let bench = Bench::new(Mode::Report, 1);
+    let cases: Value = serde_json::from_str(include_str!("../../issuers/pyjwt.json")).unwrap();
+    let token = cases[0]["tokens"]["RS256"].as_str().unwrap();
+    bench.set_issuer(Some(
+        document::issuer(&json!({ "algorithm": "RS256", "keys": [cases[0]["pem"]] })).unwrap(),
+    ));
+    let by_auth = || async { code(&bench.start(TOKEN_METHOD, token).await.0) };
+    assert_eq!([bench.log_in("any", token).await, by_auth().await], [0, 0]);
+
+    let (release, released) = std::sync::mpsc::sync_channel::<()>(0);
+    let mut busy = Box::pin(bench.threads.run(false, move || released.recv()));
+    assert!((&mut busy).now_or_never().is_none());
+    let (mut first, mut second) = (Box::pin(bench.log_in("any", token)), Box::pin(by_auth()));
+    assert_eq!([(&mut first).now_or_never(), (&mut second).now_or_never()], [None, None]);
+    // `{"alg":"HS256"}`, `{}` and no signature.
+    let shared = bench.start(TOKEN_METHOD, "eyJhbGciOiJIUzI1NiJ9.e30.").now_or_never();
+    assert_eq!(shared.map(|(verdict, _)| code(&verdict)), Some(0x87));
+    bench.set_issuer(None);
+    drop(release);
+    assert_eq!([first.await, second.await], [0x87, 0x87]);
+}
+
+#[tokio::test]
 async fn scram_proves_the_secret_and_gives_unknown_users_a_steady_salt() {
     let [bench, peer] = [(); 2].map(|()| Bench::new(Mode::Report, 0));
-    bench.logins.derive_decoys_from(b"cluster");
-    peer.logins.derive_decoys_from(b"cluster");
+    bench.access.logins.derive_decoys_from(b"cluster");
+    peer.access.logins.derive_decoys_from(b"cluster");
     let (secret, verifier) = Verifier::generate(random(), Salt(random()));
     bench.set_user("bob", &verifier, false);
     let (_, verdict) = bench.scram("bob", &secret).await;

@@ -1,4 +1,5 @@
-//! Threads for the signatures and key exchanges of TLS handshakes, so that a fleet that connects does not hold up connected clients.
+//! Threads for the signatures and key exchanges of TLS handshakes and for the signatures of tokens, so that
+//! a fleet that connects does not hold up connected clients.
 //!
 //! Owns: how many steps run at once, and their order. Does not: read or write sockets.
 //! Invariants: a step that is abandoned before its turn is not run; threads work only while steps wait.
@@ -17,7 +18,7 @@ use crate::limits::{HANDSHAKE_THREADS_MAX, HANDSHAKES_QUEUED_MAX};
 /// Shared by all listeners.
 pub struct HandshakeThreads {
     queue: Arc<Mutex<Queue>>,
-    /// One for each new handshake in the queue. Those that have begun are bounded by `HANDSHAKES_MAX`.
+    /// One for each new handshake or token in the queue. Handshakes that have begun are bounded by `HANDSHAKES_MAX`.
     places: Arc<Semaphore>,
 }
 
@@ -35,7 +36,8 @@ impl Default for HandshakeThreads {
 }
 
 impl HandshakeThreads {
-    fn new(spare_threads: usize) -> Self {
+    /// With this many threads.
+    pub fn new(spare_threads: usize) -> Self {
         HandshakeThreads {
             queue: Arc::new(Mutex::new(Queue { steps: VecDeque::new(), spare_threads })),
             places: Arc::new(Semaphore::new(HANDSHAKES_QUEUED_MAX)),
