@@ -1,5 +1,4 @@
-//! Threads for the signatures and key exchanges of TLS handshakes and for the signatures of tokens, so that
-//! a fleet that connects does not hold up connected clients.
+//! Threads for TLS handshakes and the signatures of tokens, so that a fleet that connects does not hold up connected clients.
 //!
 //! Owns: how many steps run at once, and their order. Does not: read or write sockets.
 //! Invariants: a step that is abandoned before its turn is not run; threads work only while steps wait.
