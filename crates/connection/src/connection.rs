@@ -492,6 +492,11 @@ impl Connection {
         self.phase == Phase::Open || self.is_left
     }
 
+    /// Whether the client waits for a CONNACK, PUBACK or PUBREC.
+    pub fn owes_answer(&self) -> bool {
+        self.phase == Phase::Asked || !self.inbound.is_empty()
+    }
+
     /// Whether bytes of the client are welcome. Not while CONNECT waits for its answer, and not while a 3.x client,
     /// which knows no Receive Maximum, has as many publishes unanswered as it may.
     pub fn wants_read(&self) -> bool {

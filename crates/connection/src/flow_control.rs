@@ -60,6 +60,11 @@ impl Inbound {
         Inbound { window, given: 0, answered: 0, at_least_once: 0, exactly_once: Thin::default() }
     }
 
+    /// No publish waits for this side.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.given == self.answered
+    }
+
     /// As many publishes wait for this side as may: for PUBACK or PUBREC.
     pub(crate) fn is_full(&self) -> bool {
         self.given - self.answered >= self.window as u64

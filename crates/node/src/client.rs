@@ -522,6 +522,15 @@ impl Client {
             && self.subscribing.waiting_filters() < FILTERS_PENDING_MAX
     }
 
+    /// Whether a CONNECT, PUBLISH, PUBREL, SUBSCRIBE or UNSUBSCRIBE of the client waits for its answer.
+    #[must_use]
+    pub fn owes_answer(&self) -> bool {
+        self.connection.owes_answer()
+            || self.deferred.is_some()
+            || self.publishing.is_releasing()
+            || self.subscribing.waiting() > 0
+    }
+
     /// Whether messages of the client wait until there is room for them: a client of MQTT 3 cannot be told.
     #[must_use]
     pub fn holds_publishes(&self) -> bool {

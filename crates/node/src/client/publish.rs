@@ -113,6 +113,11 @@ impl Publishing {
         self.pending.len() + self.held.len() + self.answers.len() + self.releasing
     }
 
+    /// Whether a PUBREL waits for its PUBCOMP.
+    pub(super) fn is_releasing(&self) -> bool {
+        self.releasing > 0
+    }
+
     /// Whether publishes wait for the lease or for room before they are routed. Nothing more is read then: what came in one read is
     /// all that waits.
     pub(super) fn holds(&self) -> bool {

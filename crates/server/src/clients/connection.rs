@@ -155,6 +155,25 @@ enum Woken {
     Timer,
 }
 
+/// How far the CONNECT has come.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Opening,
+    /// It has gone to the cluster.
+    Identified,
+    Accepted,
+}
+
+impl Stage {
+    fn is_identified(self) -> bool {
+        self != Stage::Opening
+    }
+
+    fn is_accepted(self) -> bool {
+        self == Stage::Accepted
+    }
+}
+
 struct ConnectionTask {
     shared: Arc<ClientContext>,
     mailbox: Arc<Mailbox>,
@@ -172,10 +191,9 @@ struct ConnectionTask {
     figures: Arc<ListenerFigures>,
     /// When the connection has to go, and why.
     departs: Option<Box<(Duration, DepartureCause)>>,
-    /// The CONNECT has gone to the cluster.
-    identified: bool,
-    /// The CONNECT was accepted.
-    accepted: bool,
+    stage: Stage,
+    /// Bytes were read since the last write, so TCP may not have acknowledged them.
+    owes_ack: bool,
     /// Where the client comes from.
     address: Option<SocketAddr>,
     /// The socket broke.
@@ -232,8 +250,8 @@ impl ConnectionTask {
             moved: 0,
             departs: None,
             figures,
-            identified: false,
-            accepted: false,
+            stage: Stage::Opening,
+            owes_ack: false,
             address,
             broke: None,
             told_held: false,
@@ -260,17 +278,20 @@ impl ConnectionTask {
         self.figures.connections.down();
         if let Some(client_id) = self.client.client_id().filter(|_| self.client.works_flow()) {
             shared.diagnostics.flows.left(client_id, owner.conn, shared.clock.now());
-            if !self.accepted {
+            if !self.stage.is_accepted() {
                 // A standby asks for the session every second, which is no news.
                 return shared.metrics.connections_closed.add(1);
             }
         }
         let stopping = shared.drain.departure.borrow().is_stop();
-        self.denied = self.denied.take().filter(|_| follows_denial(self.client.close_cause(), self.accepted));
+        self.denied = self
+            .denied
+            .take()
+            .filter(|_| follows_denial(self.client.close_cause(), self.stage.is_accepted()));
         let cause = match self.denied {
-            Some(_) if self.accepted => shared.metrics.connection_denied(),
+            Some(_) if self.stage.is_accepted() => shared.metrics.connection_denied(),
             Some(_) | None => {
-                shared.metrics.connection_ended(self.client.close_cause(), self.accepted, stopping)
+                shared.metrics.connection_ended(self.client.close_cause(), self.stage.is_accepted(), stopping)
             }
         };
         self.tell_end(cause);
@@ -317,6 +338,7 @@ impl ConnectionTask {
             if self.has_work() {
                 continue;
             }
+            self.ack_unanswered();
             self.release_buffers();
             if let Err(refusal) = self.make_room_for_connect() {
                 self.shared.metrics.refused(refusal);
@@ -440,7 +462,7 @@ impl ConnectionTask {
 
     /// A packet had to wait for a full window or for output, and no longer does. Nothing else may come to wake the connection.
     fn has_unread_packet(&mut self) -> bool {
-        self.accepted
+        self.stage.is_accepted()
             && announced_len(&self.input).is_some_and(|bytes| bytes <= self.input.len())
             && self.reading() == Reading::Open
     }
@@ -476,7 +498,7 @@ impl ConnectionTask {
         if self.seat.is_some() {
             return;
         }
-        if !self.identified {
+        if !self.stage.is_identified() {
             if !self.out.get().requests.iter().any(|request| matches!(request, ClientRequest::Connect(_))) {
                 return;
             }
@@ -523,7 +545,7 @@ impl ConnectionTask {
 
     /// Records packets if somebody watches by now.
     fn look_for_traces(&mut self) {
-        let client_id = || self.client.client_id().filter(|_| self.identified);
+        let client_id = || self.client.client_id().filter(|_| self.stage.is_identified());
         if let Some(recording) = self.watched.look(client_id, &self.shared.diagnostics.packet_traces) {
             self.client.observe(recording);
         }
@@ -554,9 +576,9 @@ impl ConnectionTask {
     fn handle_events(&mut self, events: Vec<ClientEvent>) {
         if !events.is_empty() {
             self.client.reserve_output(&events);
-            let accepted_before = self.accepted;
+            let accepted_before = self.stage.is_accepted();
             let (client, out, metrics) = (&mut self.client, self.out.get(), &self.shared.metrics);
-            let (accepted, publishes) = (&mut self.accepted, &mut self.publishes);
+            let (stage, publishes) = (&mut self.stage, &mut self.publishes);
             let (trace, patience) = (&mut self.trace, &mut self.patience);
             self.shared.with_context(|context, now| {
                 for event in events {
@@ -581,7 +603,7 @@ impl ConnectionTask {
                         }
                         ClientEvent::Connected { .. } => {
                             metrics.connects.add(1);
-                            *accepted = true;
+                            *stage = Stage::Accepted;
                         }
                         ClientEvent::Refused(_)
                         | ClientEvent::Piece(_)
@@ -600,7 +622,7 @@ impl ConnectionTask {
                     client.handle_event(event, context, out, now);
                 }
             });
-            if self.accepted && !accepted_before {
+            if self.stage.is_accepted() && !accepted_before {
                 self.shared.diagnostics.client_log.connected(self.who(), self.shared.clock.now());
             }
         }
@@ -633,7 +655,7 @@ impl ConnectionTask {
     /// Who the client is, as far as it has said so.
     fn who(&self) -> Who<'_> {
         let refused = || self.client.ending()?.client_id.as_ref().map(|client_id| client_id.as_str());
-        let identified = self.client.client_id().filter(|_| self.identified);
+        let identified = self.client.client_id().filter(|_| self.stage.is_identified());
         Who {
             client_id: identified.or(self.watched.client_id()).or_else(refused),
             address: self.address,
@@ -662,7 +684,7 @@ impl ConnectionTask {
         let reason = End { cause, close, ending, broke: self.broke, denied }.reason();
         let log = &self.shared.diagnostics.client_log;
         let by_client = matches!(cause, DisconnectCause::Client | DisconnectCause::Lost);
-        if self.accepted {
+        if self.stage.is_accepted() {
             log.ended(who, cause.name(), &reason, by_client, now);
         } else if who.client_id.is_some() || !by_client {
             log.refused(who, cause.name(), &reason, now);
@@ -703,8 +725,7 @@ impl ConnectionTask {
         match progress {
             Ok(progress) => {
                 self.shared.metrics.client_bytes_in.add_len(progress.read);
-                self.shared.metrics.client_bytes_out.add_len(progress.written);
-                self.count_moved(progress.read + progress.written);
+                self.count_moved(progress.read, progress.written);
                 if !progress.ended {
                     return;
                 }
@@ -733,7 +754,9 @@ impl ConnectionTask {
             return;
         }
         self.transport.lift_allowance();
-        self.identified |= connect.is_some();
+        if connect.is_some() {
+            self.stage = Stage::Identified;
+        }
         if let Some(connect) = connect
             && let Some(recording) =
                 self.watched.identify(connect.client_id.as_str(), &self.shared.diagnostics.packet_traces)
@@ -809,8 +832,7 @@ impl ConnectionTask {
         if self.client.has_output() {
             let (output, following) = next_output(&mut self.client);
             let written = self.transport.write_now(output, following)?;
-            self.shared.metrics.client_bytes_out.add_len(written);
-            self.count_moved(written);
+            self.count_moved(0, written);
         }
         Ok(())
     }
@@ -840,8 +862,20 @@ impl ConnectionTask {
         let _closed_anyway = self.shared.carry_out(self.client.owner().conn, self.out.get(), haste).await;
     }
 
-    fn count_moved(&mut self, bytes: usize) {
-        self.moved = self.moved.saturating_add(u32::try_from(bytes).unwrap_or(u32::MAX));
+    fn count_moved(&mut self, read: usize, written: usize) {
+        self.shared.metrics.client_bytes_out.add_len(written);
+        self.moved = self.moved.saturating_add(u32::try_from(read + written).unwrap_or(u32::MAX));
+        self.owes_ack = (self.owes_ack || read > 0) && written == 0;
+    }
+
+    /// A PUBACK, a QoS 0 message or a part of a packet has no answer that would carry TCP's acknowledgement.
+    fn ack_unanswered(&mut self) {
+        if std::mem::take(&mut self.owes_ack)
+            && !self.client.owes_answer()
+            && let Some(socket) = self.transport.socket()
+        {
+            socket.quick_ack();
+        }
     }
 
     fn timer_fired(&mut self) {

@@ -144,6 +144,9 @@ async fn secure(
             stream
         });
         stream = stepping.await.map_err(ArrivalError::Io)?;
+        if !stream.has_output() {
+            stream.socket().socket().quick_ack();
+        }
     }
     Ok(stream)
 }

@@ -53,7 +53,13 @@ impl AsyncRead for Carrier {
     ) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Carrier::Plain(stream) => Pin::new(stream).poll_read(cx, buffer),
-            Carrier::Tls(stream) => Pin::new(stream).poll_read(cx, buffer),
+            Carrier::Tls(stream) => {
+                let polled = Pin::new(&mut *stream).poll_read(cx, buffer);
+                if polled.is_pending() && stream.is_within_record() {
+                    stream.socket().socket().quick_ack();
+                }
+                polled
+            }
         }
     }
 }

@@ -49,6 +49,15 @@ impl Socket {
         }
     }
 
+    /// Has TCP acknowledge what has come, instead of waiting 40 ms for an answer to carry that. Until then, a client with Nagle's algorithm
+    /// holds back its next bytes. Only Linux does this, and only this once. See: docs/decisions/0111-quick-acks.md.
+    pub fn quick_ack(&self) {
+        #[cfg(target_os = "linux")]
+        if let Socket::Tcp(stream) = self {
+            let _only_slower = socket2::SockRef::from(stream).set_tcp_quickack(true);
+        }
+    }
+
     /// Reads what is there.
     pub fn try_read(&self, buffer: &mut [u8]) -> io::Result<usize> {
         match self {

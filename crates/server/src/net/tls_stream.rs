@@ -94,6 +94,16 @@ impl<S> TlsStream<S> {
         self.session.protocol_version().is_some()
     }
 
+    /// Whether a record has begun and not ended.
+    pub fn is_within_record(&self) -> bool {
+        !self.incomplete.is_empty()
+    }
+
+    /// Whether something waits to be sent, such as the answer of the last step.
+    pub fn has_output(&self) -> bool {
+        !self.unsent.is_empty()
+    }
+
     /// Computes the answer to what [`Self::await_step`] has read. A signature can take milliseconds.
     pub fn step(&mut self) {
         let mut wire = std::mem::take(&mut self.incomplete);

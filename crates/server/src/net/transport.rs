@@ -1,7 +1,8 @@
 //! The byte stream of a client: a socket as it is, TLS, WebSocket on either, or a pipe within the process.
 //!
 //! Owns: reading and writing without holding buffers while nothing happens. Does not: understand the bytes.
-//! Invariants: every method may be cancelled without loss; a transport is as small as a TCP socket, whatever it is.
+//! Invariants: every method may be cancelled without loss; a transport is as small as a TCP socket, whatever it is; the beginning of a
+//! record or frame, which the caller never sees, gets a [quick acknowledgement](Socket::quick_ack) here.
 
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
@@ -144,6 +145,9 @@ fn poll_tls(
     output: &mut impl Buf,
 ) -> Poll<io::Result<Progress>> {
     let mut progress = read_ready(stream, cx, read, input)?;
+    if read > 0 && progress.read == 0 && stream.is_within_record() {
+        stream.socket().socket().quick_ack();
+    }
     progress.written = write_tls(stream, cx, output)?;
     let waits = progress == Progress::default() && !stream.socket().outgrows();
     if waits { Poll::Pending } else { Poll::Ready(Ok(progress)) }

@@ -117,7 +117,12 @@ impl WebSocket {
         while budget > 0 && decoder.closed().is_none() {
             let decode = |wire: &[u8]| decoder.decode(wire, input, |ping| encoder.pong(ping));
             match scratch::poll_read(stream, cx, budget, decode) {
-                Poll::Pending => return false,
+                Poll::Pending => {
+                    if input.len() == had && decoder.awaits_more() {
+                        stream.socket().quick_ack();
+                    }
+                    return false;
+                }
                 Poll::Ready(Ok(0) | Err(_)) => return true,
                 Poll::Ready(Ok(count)) => budget -= count,
             }

@@ -54,6 +54,23 @@ fn publish_of_a_durable_session_goes_to_its_home_with_all_targets() {
 }
 
 #[test]
+fn answers_are_owed_from_publish_to_pubrec_and_from_pubrel_to_pubcomp() {
+    let mut harness = Harness::durable();
+    durable_route(&mut harness, "a", 2);
+    harness.send(Packet::Publish(publish("a", PublishQoS::AtMostOnce, "")));
+    assert!(!harness.client.owes_answer(), "QoS 0 has no answer");
+    harness.send(publish_2("a", 10));
+    assert!(harness.client.owes_answer());
+    let (number, ..) = asked_once(&mut harness);
+    harness.applied(number);
+    assert!(!harness.client.owes_answer(), "the next packet is the client's");
+    harness.send(Packet::PubRel(ack(10)));
+    assert!(harness.client.owes_answer());
+    harness.event(ClientEvent::Released { packet_id: Durable::committed(id(10)), found: true });
+    assert!(!harness.client.owes_answer());
+}
+
+#[test]
 fn publish_that_was_applied_before_is_acknowledged() {
     let mut harness = Harness::durable();
     harness.send(publish_2("a", 10));

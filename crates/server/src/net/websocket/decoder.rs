@@ -45,6 +45,11 @@ impl Decoder {
         self.fragmented_bytes.is_some() || matches!(self.frame, Some(Frame { opcode: OpCode::Data(_), .. }))
     }
 
+    /// Whether a message, a frame or a header has begun and not ended.
+    pub(super) fn awaits_more(&self) -> bool {
+        self.fragmented_bytes.is_some() || self.frame.is_some() || !self.held.is_empty()
+    }
+
     /// Appends the data in `wire` to `data`, and calls `pinged` with the body of each Ping.
     pub(super) fn decode(&mut self, mut wire: &[u8], data: &mut BytesMut, mut pinged: impl FnMut(&[u8])) {
         while !wire.is_empty() && self.closed.is_none() {

@@ -1,5 +1,8 @@
 //! Every kind of listener, through a whole daemon: what it serves, what it refuses, and that one client cannot harm another.
 
+#[cfg(target_os = "linux")]
+mod quick_acks;
+
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::os::unix::net::UnixStream;
@@ -72,8 +75,11 @@ fn dial(node: &Running, place: usize, before: &[u8]) -> Box<dyn Stream> {
 
 /// Goes as far as MQTT, as the kind of listener asks for.
 fn open(node: &Running, place: usize, before: &[u8], tls: &TlsClient) -> Box<dyn Stream> {
-    let kind = node.addresses().clients[place].0;
-    let mut stream = dial(node, place, before);
+    layered(dial(node, place, before), node.addresses().clients[place].0, tls)
+}
+
+/// Puts TLS and WebSocket on a stream, if this kind of listener has them.
+fn layered(mut stream: Box<dyn Stream>, kind: ListenerKind, tls: &TlsClient) -> Box<dyn Stream> {
     if kind.is_secure() {
         stream = Box::new(tls_over(stream, tls));
     }
