@@ -27,6 +27,8 @@ pub enum Action {
     Send(NodeId, PeerMessage),
     /// Answer with `Event::LinkDrained` once, when little of what was sent to this peer is still queued, or all of it is lost.
     AwaitLink(NodeId),
+    /// A client of another node may wait until that node has applied what was just committed: let no commit notice wait for company.
+    HurryNotices,
     /// Send to a peer behind the direct messages that were forwarded to it. It handles them first. Lost without harm.
     SendBehindForwards(NodeId, PeerMessage),
     /// Send to the other site or the arbiter, in order. If it cannot be sent, the link must be reset.

@@ -244,6 +244,10 @@ pub const FLUSH_WAIT_MAX: Duration = Duration::from_secs(3);
 /// A flush without an answer is asked for again after this time.
 pub const FLUSH_ASK_AGAIN: Duration = Duration::from_millis(200);
 
+/// Questions in a row to a partition whether a retained message or a will has arrived; further ones wait for a tick. Each takes a commit,
+/// and the arrival up to four. The limit keeps a partition without a leader from having the others commit all the time.
+pub const PROMPT_ASKS_MAX: u8 = 8;
+
 /// Flushes that a node has out; further SUBSCRIBEs gather for the next. Every pass of every node looks at each.
 pub const FLUSHES_MAX: usize = 32;
 

@@ -26,10 +26,11 @@ use crate::durable::Durable;
 use crate::edge::{
     ClientEvent, ClientRequest, ConnectRequest, DirectMessage, Lineage, PublishNumber, PublishOutcome,
 };
+use crate::limits::PROMPT_ASKS_MAX;
 use crate::peer::PeerMessage;
 use crate::pending_retain::PendingRetain;
 
-/// What a command in this node's streams was for.
+/// What a command in this node's streams was for. A `u8` says how often it may be repeated before a tick; see `PROMPT_ASKS_MAX`.
 #[derive(Debug)]
 pub(super) enum Op {
     Connect(ConnId),
@@ -39,7 +40,7 @@ pub(super) enum Op {
     PublishOnce(ConnId, PublishNumber, Option<Arc<DirectMessage>>, Option<PendingRetain>),
     PublishIdentified(ConnId, PublishNumber, Option<Arc<DirectMessage>>, Option<PendingRetain>),
     /// Publishes wait until this partition has retained their messages.
-    AskOutbox(GroupId, Vec<super::once::Unstored>),
+    AskOutbox(GroupId, Vec<super::once::Unstored>, u8),
     Subscribe(Box<Subscribing>),
     /// This node announces a route to that partition.
     EarlyRoute(GroupId, TopicFilter),
@@ -51,10 +52,10 @@ pub(super) enum Op {
     ShareJoin(ConnId, TopicFilter, Option<(u64, usize)>),
     /// With the number of deliveries that it ends.
     Acknowledge(ConnId, usize),
-    Release(ConnId, PacketId),
+    Release(ConnId, PacketId, u8),
     Receive(ConnId, Vec<PacketId>),
     Will(WillId, Option<PendingRetain>),
-    AwaitWills(ConnId),
+    AwaitWills(ConnId, u8),
     DeferLive(ConnId),
     /// So many bytes of retained messages for durable sessions.
     Enqueue(usize),
@@ -155,7 +156,7 @@ impl Node {
                     );
                 }
             }
-            ClientRequest::Release { packet_id } => self.release(conn, packet_id),
+            ClientRequest::Release { packet_id } => self.release(conn, packet_id, PROMPT_ASKS_MAX - 1),
             ClientRequest::Received { packet_ids } => {
                 if let Some((group, held)) = self.held(conn) {
                     let (session, epoch) = (held.session, held.epoch);
@@ -191,28 +192,32 @@ impl Node {
         }
     }
 
-    fn release(&mut self, conn: ConnId, packet_id: PacketId) {
+    fn release(&mut self, conn: ConnId, packet_id: PacketId, retries: u8) {
         if let Some((group, held)) = self.held(conn) {
             let command = Command::Release { session: held.session, epoch: held.epoch, packet_id };
-            self.push(group, &command, Op::Release(conn, packet_id));
+            self.push(group, &command, Op::Release(conn, packet_id, retries));
         }
     }
 
     /// Asks again for the packet identifiers that could not be released yet.
     pub(super) fn tick_releases(&mut self) {
         for (conn, packet_id) in std::mem::take(&mut self.connections.unsettled) {
-            self.release(conn, packet_id);
+            self.release(conn, packet_id, 0);
         }
     }
 
-    fn release_done(&mut self, conn: ConnId, packet_id: PacketId, reply: Option<Reply>, proof: Durable<()>) {
+    fn release_done(
+        &mut self,
+        (conn, packet_id): (ConnId, PacketId),
+        retries: u8,
+        reply: Option<Reply>,
+        proof: Durable<()>,
+    ) {
         let found = match reply {
             None => true,
             Some(Reply::NotFound) => false,
-            Some(Reply::Unsettled) => {
-                self.connections.unsettled.push((conn, packet_id));
-                return;
-            }
+            Some(Reply::Unsettled) if retries > 0 => return self.release(conn, packet_id, retries - 1),
+            Some(Reply::Unsettled) => return self.connections.unsettled.push((conn, packet_id)),
             Some(_) => return self.lost_session(conn),
         };
         if self.connections.all.contains_key(&conn) {
@@ -319,8 +324,12 @@ impl Node {
             Op::PublishIdentified(conn, number, direct, retain) => {
                 self.identified_done(group, (conn, number), (direct, retain), reply, proof);
             }
-            Op::AskOutbox(to, waiting) => self.outbox_told((group, to), waiting, reply.as_ref()),
-            Op::Release(conn, packet_id) => self.release_done(conn, packet_id, reply, proof),
+            Op::AskOutbox(to, waiting, retries) => {
+                self.outbox_told((group, to), waiting, retries, reply.as_ref())
+            }
+            Op::Release(conn, packet_id, retries) => {
+                self.release_done((conn, packet_id), retries, reply, proof)
+            }
             Op::Receive(conn, packet_ids) => match reply {
                 None if self.connections.all.contains_key(&conn) => {
                     let packet_ids = proof.map(|()| packet_ids);
@@ -357,7 +366,7 @@ impl Node {
             Op::DeferLive(conn) => self.live_deferred(conn, now),
             Op::Closed(conn) => self.client(conn, ClientEvent::Ended),
             Op::Will(will, retain) => self.will_done(group, (will, retain), reply, now),
-            Op::AwaitWills(conn) => self.wills_answered(conn, reply),
+            Op::AwaitWills(conn, retries) => self.wills_answered(conn, retries, reply),
             Op::Join(disk) => self.join_done(disk, reply),
             Op::Operation(number) => self.operated(number, reply),
             Op::Define(proposed) => self.defined(proposed, reply),

@@ -3,7 +3,7 @@
 //! Owns: the level from which they are taken; this node's count of the identifiers in all partitions; the wait until a retained
 //! message is stored. Does not: keep identifiers; see `quorate_state::once`.
 //! Invariants: direct receivers get a message only if it was new, whether or not its connection is still there.
-//! Limits: what waits is bounded by the Receive Maximum of the connections. See: docs/decisions/0060-once.md.
+//! Limits: `PROMPT_ASKS_MAX`; what waits is bounded by the Receive Maximum of the connections. See: docs/decisions/0060-once.md.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,6 +18,7 @@ use super::clients::Op;
 use crate::action::Action;
 use crate::durable::Durable;
 use crate::edge::{ClientEvent, DirectMessage, IdentifiedPublish, PublishNumber, PublishOutcome};
+use crate::limits::PROMPT_ASKS_MAX;
 use crate::pending_retain::PendingRetain;
 
 /// What the node keeps for such publishes.
@@ -83,12 +84,8 @@ impl Node {
         let number = proof.map(|()| number);
         match retained {
             Some((to, seq)) => {
-                self.identified.unstored.entry((group, to)).or_default().push(Unstored {
-                    conn,
-                    number,
-                    outcome,
-                    seq,
-                });
+                let waiting = vec![Unstored { conn, number, outcome, seq }];
+                self.ask_outbox((group, to), waiting, PROMPT_ASKS_MAX - 1);
             }
             None => self.answer_identified(conn, number, outcome),
         }
@@ -104,9 +101,13 @@ impl Node {
     }
 
     pub(super) fn tick_identified(&mut self) {
-        for ((group, to), waiting) in std::mem::take(&mut self.identified.unstored) {
-            self.push(group, &Command::AskOutbox { to }, Op::AskOutbox(to, waiting));
+        for (route, waiting) in std::mem::take(&mut self.identified.unstored) {
+            self.ask_outbox(route, waiting, 0);
         }
+    }
+
+    fn ask_outbox(&mut self, (group, to): (GroupId, GroupId), waiting: Vec<Unstored>, retries: u8) {
+        self.push(group, &Command::AskOutbox { to }, Op::AskOutbox(to, waiting, retries));
     }
 
     /// A partition has said how far another one has applied its outbox.
@@ -114,12 +115,17 @@ impl Node {
         &mut self,
         route: (GroupId, GroupId),
         waiting: Vec<Unstored>,
+        retries: u8,
         reply: Option<&Reply>,
     ) {
         for publish in waiting {
             if matches!(reply, Some(Reply::OutboxApplied(applied)) if *applied >= publish.seq) {
                 self.answer_identified(publish.conn, publish.number, publish.outcome);
-            } else if self.connections.all.contains_key(&publish.conn) {
+            } else if !self.connections.all.contains_key(&publish.conn) {
+                continue;
+            } else if retries > 0 {
+                self.ask_outbox(route, vec![publish], retries - 1);
+            } else {
                 self.identified.unstored.entry(route).or_default().push(publish);
             }
         }

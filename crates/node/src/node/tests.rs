@@ -11,7 +11,7 @@ use quorate_codec::{
 use quorate_state::command::{AdvertisedListener, NodeRecord, RouteTarget, SessionExpiry, SubscribeFilter};
 use quorate_state::definitions::Revision;
 use quorate_state::hash::{partition_of_client, partition_of_topic};
-use quorate_state::{Identity, Message, PublishTarget, Voucher};
+use quorate_state::{Identity, Message, PublishTarget, StreamId, Voucher};
 use raft::eraftpb::MessageType;
 
 use super::*;
@@ -30,6 +30,7 @@ mod disk;
 mod duty;
 mod early_routes;
 mod election;
+mod exactly_once;
 mod fresh_lease;
 mod listing;
 mod membership;
@@ -146,6 +147,8 @@ struct World {
     handed_over: Vec<Bytes>,
     /// Questions for hand-overs that wait for the test; `None` while all are answered at once.
     followed: Option<Vec<(NodeId, u64)>>,
+    /// The groups whose commit notices followed `Action::HurryNotices` in a turn, and their receivers.
+    hurried: BTreeSet<(GroupId, NodeId)>,
     /// What was sent to another site.
     site_messages: Vec<SiteMessage>,
 }
@@ -260,6 +263,7 @@ impl World {
             slow: BTreeMap::new(),
             handed_over: Vec::new(),
             followed: None,
+            hurried: BTreeSet::new(),
             site_messages: Vec::new(),
             elsewhere: BTreeMap::new(),
         };
@@ -277,6 +281,20 @@ impl World {
         world
     }
 
+    /// Delivers all frames except those of outboxes to this partition, which it returns.
+    fn drain_but_outboxes(&mut self, target: GroupId) -> Vec<(NodeId, NodeId, PeerMessage)> {
+        let mut kept = Vec::new();
+        while let Some((from, to, message)) = self.network.pop_front() {
+            match message {
+                PeerMessage::StreamAppend { group, stream: StreamId::Group(_), .. } if group == target => {
+                    kept.push((from, to, message));
+                }
+                message => self.event(to, Event::Peer(from, message)),
+            }
+        }
+        kept
+    }
+
     fn event(&mut self, id: NodeId, event: Event) {
         let now = self.now;
         let member = self.members.get_mut(&id).unwrap();
@@ -292,10 +310,14 @@ impl World {
         member.most_copies = member.most_copies.max(copies_made(&member.node).saturating_sub(copies_before));
         member.most_reads = member.most_reads.max(member.log.1.swap(0, Ordering::Relaxed));
         let mut later = Vec::new();
-        let mut written = BTreeMap::new();
+        let (mut written, mut hurries) = (BTreeMap::new(), false);
         while let Some(action) = member.node.poll_action() {
             match action {
+                Action::HurryNotices => hurries = true,
                 Action::Send(to, message) | Action::SendBehindForwards(to, message) => {
+                    if let PeerMessage::Raft(group, _) = &message {
+                        self.hurried.extend((hurries && message.is_commit_notice()).then_some((*group, to)));
+                    }
                     // Through the wire form, as a real link would.
                     let mut frame = BytesMut::new();
                     message.encode(&mut frame);

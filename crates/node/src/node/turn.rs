@@ -165,7 +165,10 @@ impl Node {
             Effect::Deliver(deliver) if leading => self.deliver(group, deliver),
             Effect::Close { owner, reason, .. } if leading => self.close_displaced(owner, reason),
             Effect::WillsDue if leading => self.wills_due = true,
-            Effect::WillsSettled { client } => self.wills_settled(group, client),
+            Effect::WillsSettled { client } => {
+                self.actions.extend(leading.then_some(Action::HurryNotices));
+                self.wills_settled(group, client);
+            }
             Effect::Outbox { to } if leading && self.writes(group) => self.open_outbox(group, to),
             Effect::HoldEnded if leading => {
                 // What was confirmed meanwhile was not forgotten.

@@ -20,13 +20,13 @@ use quorate_state::{ConnId, Epoch, GroupId, Message, Reply, WillAuthor, WillId};
 
 use super::Node;
 use super::clients::Op;
-use super::connection::{AwaitedWills, Pending};
+use super::connection::{AwaitedWills, Held, Pending};
 use super::fresh_lease::RoutedWill;
 use crate::action::{Action, Note};
 use crate::edge::{ClientEvent, DirectMessage};
 use crate::limits::{
-    HAND_OVER_WAIT_MAX, HAND_OVERS_ASKED_EVERY, WILL_BYTES_IN_PROGRESS_MAX, WILLS_ASKED_EVERY,
-    WILLS_IN_PROGRESS_MAX, WILLS_WAIT_MAX,
+    HAND_OVER_WAIT_MAX, HAND_OVERS_ASKED_EVERY, PROMPT_ASKS_MAX, WILL_BYTES_IN_PROGRESS_MAX,
+    WILLS_ASKED_EVERY, WILLS_IN_PROGRESS_MAX, WILLS_WAIT_MAX,
 };
 use crate::pending_retain::PendingRetain;
 
@@ -219,7 +219,21 @@ impl Node {
             return None;
         }
         self.wills.awaited.entry((group, client)).or_default().insert(conn);
-        Some(AwaitedWills { since: now, asked_at: now, is_asked: false })
+        let is_asked = !self.has_replica_of(group);
+        if is_asked {
+            self.ask_for_wills(conn, PROMPT_ASKS_MAX - 1);
+        }
+        Some(AwaitedWills { since: now, asked_at: now, is_asked })
+    }
+
+    fn has_replica_of(&self, group: GroupId) -> bool {
+        self.groups.get(&group).is_some_and(|group| group.machine().partition().is_some())
+    }
+
+    fn ask_for_wills(&mut self, conn: ConnId, retries: u8) {
+        if let Some((group, Held { session, epoch, .. })) = self.held(conn) {
+            self.push(group, &Command::AwaitWills { session, epoch }, Op::AwaitWills(conn, retries));
+        }
     }
 
     /// A replica here says that a client's wills have arrived.
@@ -234,9 +248,10 @@ impl Node {
     }
 
     /// The partition has answered whether the wills have arrived.
-    pub(super) fn wills_answered(&mut self, conn: ConnId, reply: Option<Reply>) {
+    pub(super) fn wills_answered(&mut self, conn: ConnId, retries: u8, reply: Option<Reply>) {
         match reply {
             None => self.stop_waiting_for_wills(conn),
+            Some(Reply::Unsettled) if retries > 0 => self.ask_for_wills(conn, retries - 1),
             Some(Reply::Unsettled) => {
                 let connection = self.connections.all.get_mut(&conn);
                 let pending = connection.and_then(|connection| connection.pending.as_mut());
@@ -283,10 +298,9 @@ impl Node {
     }
 
     fn tick_awaited_wills(&mut self, conn: ConnId, now: Duration) {
-        let Some(connection) = self.connections.all.get_mut(&conn) else { return };
-        let group = connection.group;
-        let has_replica = self.groups.get(&group).is_some_and(|group| group.machine().partition().is_some());
+        let has_replica = self.connections.all.get(&conn).is_some_and(|one| self.has_replica_of(one.group));
         let every = if has_replica { WILLS_ASKED_EVERY } else { Duration::ZERO };
+        let Some(connection) = self.connections.all.get_mut(&conn) else { return };
         let Some(wills) = connection.pending.as_mut().and_then(|pending| pending.wills.as_mut()) else {
             return;
         };
@@ -302,9 +316,6 @@ impl Node {
         }
         wills.is_asked = true;
         wills.asked_at = now;
-        if let Some(held) = &connection.held {
-            let command = Command::AwaitWills { session: held.session, epoch: held.epoch };
-            self.push(group, &command, Op::AwaitWills(conn));
-        }
+        self.ask_for_wills(conn, 0);
     }
 }

@@ -337,6 +337,8 @@ impl Worker {
                     self.context.metrics.peer_messages_lost.add(1);
                 }
             }
+            // The notices of this turn follow it. The next tick decides anew.
+            Action::HurryNotices => self.gathers_notices = false,
             Action::AwaitLink(peer) => {
                 let inbox = self.context.inbox.clone();
                 let tell = move || inbox.report(Event::LinkDrained(peer));

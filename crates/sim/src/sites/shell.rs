@@ -286,6 +286,7 @@ impl Sites {
             // All subscriptions are durable.
             Action::HandOver(_) => {}
             Action::Site { .. }
+            | Action::HurryNotices
             | Action::Peers(_)
             | Action::Duty(_)
             | Action::Level(_)

@@ -210,6 +210,8 @@ impl World {
                 };
                 self.send_frame(place, process, to, Lane::Raft, frame.freeze(), lossy);
             }
+            // No notice waits here.
+            Action::HurryNotices => (),
             Action::AwaitLink(peer) => {
                 self.history.marks.hit(Mark::LinkAwaited);
                 let after = self.random.micros(10, 10_000);

@@ -9,6 +9,12 @@ use crate::edge::IdentifiedPublish;
 impl World {
     /// Publishes a retained message on connection 1 of a node, and waits for the answer.
     fn offer(&mut self, node: u64, number: u64, identifier: u8) -> PublishOutcome {
+        self.begin_offer(node, number, identifier);
+        self.until("answered", |world| world.outcome_of(node, number).is_some());
+        self.outcome_of(node, number).unwrap()
+    }
+
+    fn begin_offer(&mut self, node: u64, number: u64, identifier: u8) {
         let message = Message {
             topic: TopicName::new(text("t")).unwrap(),
             qos: QoS::AtLeastOnce,
@@ -29,16 +35,15 @@ impl World {
             message,
         });
         self.request(node, 1, ClientRequest::PublishIdentified { number, publish });
-        let outcome = |world: &World| {
-            world.events(node, 1).iter().find_map(|event| match event {
-                ClientEvent::PublishApplied { number: answered, outcome } if *answered.get() == number => {
-                    Some(*outcome)
-                }
-                _ => None,
-            })
-        };
-        self.until("answered", |world| outcome(world).is_some());
-        outcome(self).unwrap()
+    }
+
+    fn outcome_of(&self, node: u64, number: u64) -> Option<PublishOutcome> {
+        self.events(node, 1).iter().find_map(|event| match event {
+            ClientEvent::PublishApplied { number: answered, outcome } if *answered.get() == number => {
+                Some(*outcome)
+            }
+            _ => None,
+        })
     }
 
     fn counts(&self, node: u64, group: u32) -> quorate_state::Counts {
@@ -59,6 +64,24 @@ fn message_is_retained_before_its_answer_and_no_node_takes_it_again_until_its_id
     world.until("ended", |world| (1..=3).all(|node| world.counts(node, 1).once_identifiers == 0));
     assert_eq!(world.offer(2, 3, 7), PublishOutcome::Applied);
     assert_eq!(world.handed_over, ["1", "3"]);
+}
+
+#[test]
+fn answer_to_a_retained_message_waits_for_its_partition_and_for_no_tick() {
+    for node in 1..=3 {
+        let mut world = World::new(3);
+        world.until("ready", World::ready);
+        world.connect(node, 1, "a", SessionExpiry::AtClose);
+        world.begin_offer(node, 1, 7);
+        world.drain();
+        assert_eq!(world.outcome_of(node, 1), Some(PublishOutcome::Applied));
+
+        world.begin_offer(node, 2, 8);
+        let kept = world.drain_but_outboxes(GroupId(2));
+        assert_eq!((kept.len(), world.outcome_of(node, 2)), (1, None));
+        world.network.extend(kept);
+        world.until("answered", |world| world.outcome_of(node, 2).is_some());
+    }
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! A SUBSCRIBE waits for retained messages that were routed without it.
 
-use quorate_state::{StreamId, Will};
+use quorate_state::Will;
 
 use super::*;
 use crate::limits::{FLUSH_WAIT_MAX, FLUSHES_MAX};
@@ -68,22 +68,6 @@ impl World {
         self.until("the time", |world| world.now >= end);
     }
 
-    /// Delivers all frames except those of outboxes to the topic's partition, which it returns.
-    fn drain_but_outboxes(&mut self) -> Vec<(NodeId, NodeId, PeerMessage)> {
-        let mut kept = Vec::new();
-        while let Some((from, to, message)) = self.network.pop_front() {
-            match message {
-                PeerMessage::StreamAppend { group, stream: StreamId::Group(_), .. }
-                    if group == topic_group() =>
-                {
-                    kept.push((from, to, message));
-                }
-                message => self.event(to, Event::Peer(from, message)),
-            }
-        }
-        kept
-    }
-
     /// A client whose partition has another leader than the topic's.
     fn client_elsewhere(&self) -> String {
         let leader = |group| self.members[&NodeId(1)].node.leader_of(group);
@@ -93,7 +77,7 @@ impl World {
 
     /// A message is on its way through an outbox: the reader must wait for it, and then read it.
     fn check_reader_waits_for_outbox(&mut self) {
-        let kept = self.drain_but_outboxes();
+        let kept = self.drain_but_outboxes(topic_group());
         assert!(!kept.is_empty(), "nothing is in an outbox");
         self.begin_subscribe(1, TOPIC);
         assert_eq!(self.subacks(1), 0);

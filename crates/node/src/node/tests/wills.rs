@@ -88,13 +88,30 @@ fn connack_waits_for_the_will_of_the_connection_before() {
             assert_eq!(world.handed_over, [Bytes::from_static(b"1")]);
             assert!(!world.is_open(next, 2), "another node may not have it yet");
             let (node, number) = world.followed.as_mut().unwrap().remove(0);
+            assert!(world.hurried.is_empty());
             world.event(node, Event::HandOversArrived(number));
             world.until("second open", |world| world.is_open(next, 2));
+            assert!(node.0 == next || world.hurried.contains(&(home(CLIENT), NodeId(next))));
             let first = Some(Bytes::from_static(b"1"));
             assert!(world.retained().contains(&first), "{taken_over} {next}: {:?}", world.retained());
             assert!(world.members.values().all(|member| member.node.wills.is_idle()));
         }
     }
+}
+
+#[test]
+fn connack_waits_for_no_tick_on_a_node_without_a_replica() {
+    let mut world = World::new(5);
+    world.until("ready", World::ready);
+    let next =
+        (1..=5).find(|node| !world.members[&NodeId(*node)].node.groups.contains_key(&home(CLIENT))).unwrap();
+    world.connect_with_will(1, 1, "1");
+    world.until("first open", |world| world.is_open(1, 1));
+    world.close(1, 1);
+    world.connect_with_will(next, 2, "2");
+    world.drain();
+    assert!(world.is_open(next, 2));
+    assert_eq!(world.handed_over, [Bytes::from_static(b"1")]);
 }
 
 #[test]
