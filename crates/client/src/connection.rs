@@ -141,6 +141,9 @@ pub struct Connection {
     outgoing: BytesMut,
     read_bytes: usize,
     last_received: Instant,
+    acks_quickly: bool,
+    /// Bytes were read since the last write, so TCP may not have acknowledged them.
+    owes_ack: bool,
     keep_alive: KeepAlive,
     timer: Pin<Box<Sleep>>,
 }
@@ -198,6 +201,8 @@ impl Dialled {
             outgoing: BytesMut::new(),
             read_bytes: FIRST_READ_BYTES,
             last_received: now,
+            acks_quickly: false,
+            owes_ack: false,
             keep_alive: KeepAlive::new(0, now),
             timer: Box::pin(tokio::time::sleep_until(now + NEVER)),
         };
@@ -329,6 +334,12 @@ impl Connection {
             .map_err(|error| ClientError::Encode { problem: error.to_string() })
     }
 
+    /// From now on, TCP acknowledges at once what gets no answer, such as a PUBACK. A broker with Nagle's algorithm otherwise holds its
+    /// next packet back for 40 ms. See: docs/decisions/0111-quick-acks.md.
+    pub fn ack_quickly(&mut self) {
+        self.acks_quickly = true;
+    }
+
     /// Producers should pause: the write buffer is long.
     pub fn is_congested(&self) -> bool {
         self.outgoing.len() >= OUTGOING_BYTES_HIGH
@@ -380,6 +391,9 @@ impl Connection {
             Poll::Pending if sent => return Poll::Ready(Ok(Progress::Sent)),
             Poll::Pending => {}
         }
+        if std::mem::take(&mut self.owes_ack) && self.acks_quickly {
+            self.stream.quick_ack();
+        }
         if timed && self.timer.as_mut().poll(context).is_ready() {
             return Poll::Ready(Ok(Progress::Deadline));
         }
@@ -391,6 +405,7 @@ impl Connection {
         if self.outgoing.is_empty() && self.stream.is_flushed() {
             return Ok(false);
         }
+        self.owes_ack = false;
         self.stream.poll_write(context, &mut self.outgoing)
     }
 
@@ -403,7 +418,7 @@ impl Connection {
         if read == room {
             self.read_bytes = (self.read_bytes * 2).min(READ_BYTES);
         }
-        self.last_received = Instant::now();
+        (self.last_received, self.owes_ack) = (Instant::now(), true);
         Poll::Ready(Ok(read))
     }
 

@@ -50,6 +50,25 @@ impl Stream {
         }
     }
 
+    /// The TCP socket under it, if there is one.
+    pub fn tcp(&self) -> Option<&TcpStream> {
+        match self {
+            Stream::Plain(stream) => stream.tcp(),
+            Stream::Unix(stream) => stream.tcp(),
+            Stream::Tls(tls) => tls.stream.tcp(),
+            Stream::Web(web) => web.socket().tcp(),
+        }
+    }
+
+    /// Has TCP acknowledge what has come, without the usual delay. Only Linux does this.
+    pub fn quick_ack(&self) {
+        match self.tcp() {
+            #[cfg(target_os = "linux")]
+            Some(socket) => drop(socket.set_quickack(true)),
+            _ => (),
+        }
+    }
+
     /// All that was written has been handed to the operating system.
     pub fn is_flushed(&self) -> bool {
         match self {

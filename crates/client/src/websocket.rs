@@ -10,6 +10,8 @@ use std::task::{Context, Poll};
 use bytes::BytesMut;
 use futures_util::{SinkExt, StreamExt};
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpStream, UnixStream};
+use tokio_rustls::client::TlsStream;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::tungstenite::error::ProtocolError;
 use tokio_tungstenite::tungstenite::http::HeaderValue;
@@ -20,9 +22,28 @@ use tokio_tungstenite::{WebSocketStream, client_async_with_config};
 use crate::limits::{FRAME_RECEIVED_BYTES_MAX, FRAME_SENT_BYTES_MAX, READ_BYTES};
 
 /// What a WebSocket runs on.
-pub trait Socket: AsyncRead + AsyncWrite + Unpin + Send + Sync {}
+pub trait Socket: AsyncRead + AsyncWrite + Unpin + Send + Sync {
+    /// The TCP socket under it, if there is one.
+    fn tcp(&self) -> Option<&TcpStream>;
+}
 
-impl<T: AsyncRead + AsyncWrite + Unpin + Send + Sync> Socket for T {}
+impl Socket for TcpStream {
+    fn tcp(&self) -> Option<&TcpStream> {
+        Some(self)
+    }
+}
+
+impl Socket for TlsStream<TcpStream> {
+    fn tcp(&self) -> Option<&TcpStream> {
+        Some(self.get_ref().0)
+    }
+}
+
+impl Socket for UnixStream {
+    fn tcp(&self) -> Option<&TcpStream> {
+        None
+    }
+}
 
 /// A WebSocket after its handshake.
 pub struct WebSocket {
@@ -65,6 +86,11 @@ impl WebSocket {
             }
             Err(error) => Err(Failure::Declined(None, error.to_string())),
         }
+    }
+
+    /// What it runs on.
+    pub fn socket(&self) -> &dyn Socket {
+        self.frames.get_ref().as_ref()
     }
 
     /// All that was written has been handed to the operating system.

@@ -67,6 +67,17 @@ async fn packets(connection: &mut Connection, count: usize) -> Vec<Packet> {
     packets
 }
 
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn packet_without_an_answer_is_acknowledged_before_the_next_wait() {
+    let mut connection = open(vec![bytes_of(&[connack(ReasonCode::SUCCESS), message(1)])]).await.unwrap();
+    connection.ack_quickly();
+    packets(&mut connection, 1).await;
+    connection.stream.tcp().unwrap().set_quickack(false).unwrap();
+    assert_eq!(connection.exchange(Some(Instant::now())).await.unwrap(), Progress::Deadline);
+    assert!(connection.stream.tcp().unwrap().quickack().unwrap());
+}
+
 #[tokio::test]
 async fn packets_cut_at_every_byte_arrive_whole() {
     let sent = [connack(ReasonCode::SUCCESS), message(1), message(2)];

@@ -132,7 +132,9 @@ impl<'a> Login<'a> {
     }
 
     pub async fn connect(&self, dialled: Dialled) -> Result<(Connection, ConnAck), ClientError> {
-        dialled.connect(&self.connect, CONNECT_WAIT_MAX).await
+        let (mut connection, connack) = dialled.connect(&self.connect, CONNECT_WAIT_MAX).await?;
+        connection.ack_quickly();
+        Ok((connection, connack))
     }
 
     /// What an error before CONNACK means.

@@ -7,6 +7,7 @@
 use std::error::Error;
 use std::future::poll_fn;
 use std::io::{self, ErrorKind};
+use std::os::fd::AsFd;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -14,7 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::StatusCode;
-use hyper::body::Incoming;
+use hyper::body::{Body, Incoming};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
@@ -44,7 +45,11 @@ pub enum Silence {
     Late,
 }
 
-type Driver = Pin<Box<dyn Future<Output = hyper::Result<()>>>>;
+struct Driver {
+    io: Pin<Box<dyn Future<Output = hyper::Result<()>>>>,
+    /// A second handle of the socket, which hyper owns.
+    socket: std::net::TcpStream,
+}
 
 /// A stream whose failure only the reader hears of. A server may answer 413 and close before it has read the request, and an error
 /// of the writer would hide that answer.
@@ -65,8 +70,9 @@ impl Connection {
             ))
         })?;
         let stream = dial(&checked).await.map_err(|error| away("connect to", error))?;
+        let socket = stream.as_fd().try_clone_to_owned().map_err(|error| away("connect to", error))?.into();
         let opened = match &site.tls {
-            None => Connection::over(stream).await,
+            None => Connection::over(stream, socket).await,
             Some(tls) => {
                 let lasting = |error: &dyn Error| {
                     let mend = "check `ca_file`, the host's name, and that this port speaks TLS";
@@ -74,7 +80,7 @@ impl Connection {
                 };
                 let name = ServerName::try_from(host.to_owned()).map_err(|error| lasting(&error))?;
                 match in_time(tls.connect(name, stream)).await {
-                    Ok(stream) => Connection::over(stream).await,
+                    Ok(stream) => Connection::over(stream, socket).await,
                     Err(error) if error.kind() == ErrorKind::InvalidData => return Err(lasting(&error)),
                     Err(error) => return Err(away("begin TLS with", error)),
                 }
@@ -97,6 +103,9 @@ impl Connection {
         };
         let answered = timeout(patience, drive(driver, asking)).await.map_err(|_| Silence::Late)?;
         let (head, incoming) = answered.map_err(Silence::Broken)?.into_parts();
+        if let Some(driver) = driver.as_ref().filter(|_| !incoming.is_end_stream()) {
+            quick_ack(&driver.socket);
+        }
         let mut body = Vec::new();
         let is_read = timeout(WEBHOOK_BODY_WAIT_MAX, drive(driver, read(incoming, &mut body))).await;
         // After 413 the server may not read the rest of the request.
@@ -106,11 +115,14 @@ impl Connection {
         Ok(Answer { status: head.status, headers: head.headers, body })
     }
 
-    async fn over(stream: impl AsyncRead + AsyncWrite + Unpin + 'static) -> hyper::Result<Connection> {
+    async fn over(
+        stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
+        socket: std::net::TcpStream,
+    ) -> hyper::Result<Connection> {
         let mut builder = http1::Builder::new();
         builder.title_case_headers(true).max_buf_size(WEBHOOK_ANSWER_BYTES_MAX);
-        let (sender, driver) = builder.handshake(TokioIo::new(ReadToEnd(stream))).await?;
-        Ok(Connection { sender, driver: Some(Box::pin(driver)) })
+        let (sender, io) = builder.handshake(TokioIo::new(ReadToEnd(stream))).await?;
+        Ok(Connection { sender, driver: Some(Driver { io: Box::pin(io), socket }) })
     }
 }
 
@@ -172,6 +184,13 @@ async fn dial(checked: &Checked) -> io::Result<TcpStream> {
     outcome.and_then(|stream| stream.set_nodelay(true).map(|()| stream))
 }
 
+/// A server with Nagle's algorithm sends the body only when TCP has acknowledged the head, which Linux delays by 40 ms.
+/// See: docs/decisions/0111-quick-acks.md.
+fn quick_ack(_socket: &std::net::TcpStream) {
+    #[cfg(target_os = "linux")]
+    let _only_slower = std::os::linux::net::TcpStreamExt::set_quickack(_socket, true);
+}
+
 async fn in_time<T>(step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     timeout(WEBHOOK_CONNECT_WAIT_MAX, step).await.unwrap_or_else(|_| Err(ErrorKind::TimedOut.into()))
 }
@@ -180,7 +199,7 @@ async fn in_time<T>(step: impl Future<Output = io::Result<T>>) -> io::Result<T> 
 async fn drive<T>(driver: &mut Option<Driver>, work: impl Future<Output = T>) -> T {
     let mut work = pin!(work);
     poll_fn(|context| {
-        if driver.as_mut().is_some_and(|driver| driver.as_mut().poll(context).is_ready()) {
+        if driver.as_mut().is_some_and(|driver| driver.io.as_mut().poll(context).is_ready()) {
             *driver = None;
         }
         work.as_mut().poll(context)
@@ -198,4 +217,37 @@ async fn read(mut incoming: Incoming, body: &mut Vec<u8>) -> bool {
         }
     }
     true
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::os::linux::net::TcpStreamExt;
+
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn head_of_an_answer_is_acknowledged_while_its_body_is_awaited() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (mut server, _) = listener.accept().await.unwrap();
+        let [socket, watched] =
+            [(); 2].map(|()| std::net::TcpStream::from(stream.as_fd().try_clone_to_owned().unwrap()));
+        let mut connection = Connection::over(stream, socket).await.unwrap();
+        let answering = async {
+            assert_ne!(server.read(&mut [0; 1024]).await.unwrap(), 0);
+            watched.set_quickack(false).unwrap();
+            server.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n").await.unwrap();
+            for _ in 0..100 {
+                tokio::task::yield_now().await;
+            }
+            assert!(watched.quickack().unwrap());
+            server.write_all(b"ok").await.unwrap();
+        };
+        let post = Post::default();
+        let (answer, ()) = tokio::join!(connection.send(&post, Duration::from_secs(60)), answering);
+        assert_eq!(answer.ok().map(|answer| answer.status), Some(StatusCode::OK));
+    }
 }
