@@ -134,6 +134,13 @@ pub enum Packet {
         /// Reason code.
         reason: u8,
     },
+    /// PUBCOMP.
+    Pubcomp {
+        /// Packet identifier.
+        packet_id: u16,
+        /// Reason code.
+        reason: u8,
+    },
     /// SUBACK or UNSUBACK with one reason code.
     Suback {
         /// Packet identifier.
@@ -188,6 +195,15 @@ impl Raw {
         stream.set_nodelay(true)?;
         stream.set_write_timeout(Some(DEADLINE))?;
         Ok(Raw { stream, received: Vec::new(), taken: 0, last_packet_id: 0 })
+    }
+
+    /// The same connection with Nagle's algorithm, as many libraries leave it.
+    ///
+    /// # Errors
+    /// When the connection is gone.
+    pub fn with_nagle(self) -> Result<Raw> {
+        self.stream.set_nodelay(false)?;
+        Ok(self)
     }
 
     /// Opens a connection and sends CONNECT. The first packet back must be a CONNACK [MQTT-3.2.0-1]; gives its Session
@@ -565,6 +581,7 @@ fn parse(head: u8, body: &[u8]) -> Result<Packet> {
         // Without a reason code it is 0 [3.4.2.1].
         0x40 => Packet::Puback { packet_id: packet_id()?, reason: byte(2).unwrap_or(0) },
         0x50 => Packet::Pubrec { packet_id: packet_id()?, reason: byte(2).unwrap_or(0) },
+        0x70 => Packet::Pubcomp { packet_id: packet_id()?, reason: byte(2).unwrap_or(0) },
         0x90 | 0xb0 => {
             Packet::Suback { packet_id: packet_id()?, reason: body.last().copied().context("reason code")? }
         }

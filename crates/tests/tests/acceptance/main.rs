@@ -14,6 +14,7 @@ mod bridges_mqtt;
 mod bridges_webhook;
 mod bulk;
 mod disk_full;
+mod exchanges;
 mod flips;
 mod flows;
 mod front_door;
