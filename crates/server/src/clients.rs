@@ -17,4 +17,5 @@ pub mod listener;
 mod login;
 mod patience;
 mod publish_times;
+mod quick_acks;
 pub mod recheck;

@@ -152,6 +152,10 @@ pub const CLIENT_OUTPUT_BYTES_MIN: usize = 16 * 1024;
 /// Bytes that a client connection moves before it gives way to the others of its thread: one full read.
 pub const CLIENT_TURN_BYTES: usize = CLIENT_READ_BYTES;
 
+/// Quick acknowledgements in a row for a client that sends nothing but its own acknowledgements. It has nothing urgent behind them, and
+/// each costs a segment that the next delivery would have saved.
+pub const QUICK_ACKS_MAX: u8 = 64;
+
 /// A mailbox is backed up from this part of its limits on. The rest takes what is underway until publishers on other nodes have paused.
 pub const MAILBOX_PRESSES_FROM_PART: usize = 4;
 

@@ -42,6 +42,7 @@ use crate::clients::large_packets::Reserved;
 use crate::clients::login::LoginSteps;
 use crate::clients::patience::Patience;
 use crate::clients::publish_times::PublishTimes;
+use crate::clients::quick_acks::QuickAcks;
 use crate::inbox::Haste;
 use crate::limits::{
     CLIENT_CLOSE_TIMEOUT, CLIENT_OUTPUT_BYTES_MAX, CLIENT_READ_BYTES, CLIENT_TURN_BYTES, PRESSED_READ_BYTES,
@@ -192,8 +193,7 @@ struct ConnectionTask {
     /// When the connection has to go, and why.
     departs: Option<Box<(Duration, DepartureCause)>>,
     stage: Stage,
-    /// Bytes were read since the last write, so TCP may not have acknowledged them.
-    owes_ack: bool,
+    quick_acks: QuickAcks,
     /// Where the client comes from.
     address: Option<SocketAddr>,
     /// The socket broke.
@@ -251,7 +251,7 @@ impl ConnectionTask {
             departs: None,
             figures,
             stage: Stage::Opening,
-            owes_ack: false,
+            quick_acks: QuickAcks::default(),
             address,
             broke: None,
             told_held: false,
@@ -801,6 +801,7 @@ impl ConnectionTask {
         let traffic = self.client.take_traffic();
         if traffic.publishes_in > 0 {
             self.mailbox.published(traffic.publishes_in, traffic.publish_bytes_in);
+            self.quick_acks.refill();
         }
         self.shared.metrics.count_traffic(traffic);
         if self.client.holds_publishes() != self.told_held {
@@ -865,13 +866,16 @@ impl ConnectionTask {
     fn count_moved(&mut self, read: usize, written: usize) {
         self.shared.metrics.client_bytes_out.add_len(written);
         self.moved = self.moved.saturating_add(u32::try_from(read + written).unwrap_or(u32::MAX));
-        self.owes_ack = (self.owes_ack || read > 0) && written == 0;
+        self.quick_acks.moved(read, written);
     }
 
     /// A PUBACK, a QoS 0 message or a part of a packet has no answer that would carry TCP's acknowledgement.
     fn ack_unanswered(&mut self) {
-        if std::mem::take(&mut self.owes_ack)
-            && !self.client.owes_answer()
+        if !self.input.is_empty() {
+            // The rest of a packet is always urgent.
+            self.quick_acks.refill();
+        }
+        if self.quick_acks.take(self.client.owes_answer())
             && let Some(socket) = self.transport.socket()
         {
             socket.quick_ack();
