@@ -16,10 +16,10 @@ const ROUNDS: u16 = 100;
 #[ignore = "a measurement; see docs/benchmarks.md"]
 fn times_of_exchanges_with_clients() {
     let cluster = Cluster::start("exchanges", 3).unwrap();
-    measure_clients("three nodes", &cluster.ports_from(0));
+    print!("{}", measure_clients("three nodes", &cluster.ports_from(0)));
     cluster.check_log().unwrap();
     if let Some(mosquitto) = Mosquitto::start("exchanges", "").unwrap() {
-        measure_clients("Mosquitto", &[mosquitto.port()]);
+        print!("{}", measure_clients("Mosquitto", &[mosquitto.port()]));
     }
 }
 
@@ -76,17 +76,17 @@ fn times_of_exchanges_with_a_webhook() {
     cluster.check_log().unwrap();
 }
 
-fn measure_clients(broker: &str, ports: &[u16]) {
+/// A line for each exchange.
+fn measure_clients(broker: &str, ports: &[u16]) -> String {
     let (first, last) = (ports[0], ports[ports.len() - 1]);
-    for (exchange, times) in [
+    let measured = [
         ("a request and its response at QoS 1", request_and_response(first, last)),
         ("a command, and three messages at QoS 0 in reply", command_and_replies(first, last)),
         ("a SUBSCRIBE, and its retained message at QoS 1", subscribe_and_retained(last)),
         ("a retained message at QoS 2, until PUBCOMP", retained_exactly_once(ports)),
         ("a CONNECT that takes over from a connection with a will", takeover_with_will(ports)),
-    ] {
-        println!("{broker}, {exchange}: {times}");
-    }
+    ];
+    measured.map(|(exchange, times)| format!("{broker}, {exchange}: {times}\n")).concat()
 }
 
 fn request_and_response(first: u16, last: u16) -> String {

@@ -4,13 +4,15 @@
 //! look late, which is why each piece has several attempts.
 
 use std::io;
-use std::sync::mpsc::{Sender, channel};
+use std::sync::mpsc::{SyncSender, sync_channel};
 
 use quorate_codec::PublishQoS;
 
 use super::*;
 
 const ATTEMPTS: usize = 30;
+/// Of one connection; more fail the test.
+const WRITES_MAX: usize = 64;
 const PINGREQ: &[u8] = b"\xc0\0";
 
 /// Whether the node has acknowledged all that this socket has sent, once it has served the witness a few times.
@@ -33,7 +35,7 @@ struct Halting {
     socket: TcpStream,
     witness: TestClient,
     first_part: fn(usize) -> usize,
-    acknowledged: Sender<bool>,
+    acknowledged: SyncSender<bool>,
 }
 
 impl Read for Halting {
@@ -46,7 +48,7 @@ impl Write for Halting {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let (first, rest) = bytes.split_at((self.first_part)(bytes.len()));
         self.socket.write_all(first)?;
-        self.acknowledged.send(is_acknowledged(&self.socket, &mut self.witness)).unwrap();
+        self.acknowledged.try_send(is_acknowledged(&self.socket, &mut self.witness)).unwrap();
         self.socket.write_all(rest).map(|()| bytes.len())
     }
 
@@ -112,7 +114,7 @@ fn beginnings_of_handshakes_records_frames_and_packets_are_acknowledged() {
     for (place, kind) in kinds.into_iter().enumerate() {
         for first_part in first_parts {
             assert_each_is_acknowledged(&format!("{kind:?}, {} of 9 bytes", first_part(9)), || {
-                let (acknowledged, reports) = channel();
+                let (acknowledged, reports) = sync_channel(WRITES_MAX);
                 let (socket, witness) =
                     (socket_to(&node, place), TestClient::connect(node.mqtt(), "witness", None));
                 let halting = Box::new(Halting { socket, witness, first_part, acknowledged });
