@@ -138,6 +138,9 @@ pub struct BatchView<'a> {
 }
 
 impl<'a> BatchView<'a> {
+    /// Length of the head: the version and the stamp. It is enough for [`BatchView::stamp`].
+    pub const HEAD_BYTES: u32 = 1 + 8;
+
     /// Reads the head.
     ///
     /// # Errors

@@ -267,15 +267,6 @@ impl Group {
         self.leading.as_mut().map(|leading| (leading, machine))
     }
 
-    /// Data of the entry at a position.
-    pub fn body(&self, position: LogIndex) -> Option<Bytes> {
-        let location = self.machine.locate(position)?;
-        let data = self.raw.store().body(location.index)?;
-        let Some((offset, bytes)) = location.window else { return Some(data) };
-        let window = offset as usize..offset as usize + bytes as usize;
-        (window.end <= data.len()).then(|| data.slice(window))
-    }
-
     /// The bytes of a message.
     pub fn message(&self, message: MessageRef) -> Option<Bytes> {
         let location = self.machine.locate(message.index)?;

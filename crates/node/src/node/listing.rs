@@ -15,12 +15,16 @@ use quorate_codec::{Text, TopicFilter, TopicName};
 use quorate_state::command::SubscribeFilter;
 use quorate_state::hash::partition_of_topic;
 use quorate_state::{
-    BatchView, GroupId, LogIndex, Message, NodeId, Owner, Partition, RetainedLook, SessionId, SessionInfo,
-    SessionRef, TopicUsage,
+    BatchView, GroupId, LogIndex, Message, MessageRef, NodeId, Owner, Partition, RetainedLook, SessionId,
+    SessionInfo, SessionRef, TopicUsage,
 };
 
 use super::Node;
+use crate::consensus::group::Group;
 use crate::limits::{LISTING_BODIES_MAX, LISTING_BYTES_MAX, LISTING_EXAMINED_MAX};
+
+/// Retained messages that a partition gives beyond its even share of a slice. With so many, chance seldom leaves a slice much shorter.
+const SHARE_MARGIN: usize = 4;
 
 /// A piece of a list.
 #[derive(Clone, Debug, PartialEq)]
@@ -288,13 +292,15 @@ impl Node {
                 let seen =
                     after.filter(|(seen, _)| seen == client_id).and_then(|(_, filter)| filter.as_ref());
                 for subscription in session.subscriptions_after(seen) {
-                    let key = (client_id.to_owned(), Some(subscription.filter.clone()));
                     if filter.fits(&subscription.filter) {
                         bounds.row(client_id.len() + subscription.filter.as_str().len());
-                        rows.push(row(Some(subscription)));
+                        rows.push(row(Some(subscription.clone())));
                     }
                     if bounds.examined() {
-                        return Slice { rows, resume: Some(key) };
+                        return Slice {
+                            rows,
+                            resume: Some((client_id.to_owned(), Some(subscription.filter))),
+                        };
                     }
                 }
             } else if session.owner().is_some() {
@@ -321,11 +327,13 @@ impl Node {
         let wanted = self.partitions_of([filter]);
         let groups: Vec<GroupId> = groups.iter().copied().filter(|group| wanted.contains(group)).collect();
         let each = (LISTING_EXAMINED_MAX / groups.len().max(1)).max(max);
+        // Topics are spread evenly, and what lies beyond the first partition to fill its share is thrown away.
+        let share = max.min(max / groups.len().max(1) + SHARE_MARGIN);
         let mut resume: Option<TopicName> = None;
         let mut items = Vec::new();
         for id in groups {
             let (Some(partition), Some(group)) = (self.readable(id), self.groups.get(&id)) else { continue };
-            let look = RetainedLook { max, examined_max: each, until: LogIndex(u64::MAX) };
+            let look = RetainedLook { max: share, examined_max: each, until: LogIndex(u64::MAX) };
             let slice = partition.retained(filter, after, look, group.stamp(now));
             items.extend(slice.items.into_iter().map(|item| (id, item)));
             resume = earlier(resume, slice.resume);
@@ -342,10 +350,7 @@ impl Node {
                 return Slice { rows, resume: last };
             }
             bytes += usize::try_from(message.bytes).unwrap_or(usize::MAX);
-            let written = self.groups.get(&group).and_then(|known| {
-                let stamp = BatchView::new(&known.body(message.index)?).ok()?.stamp();
-                Some(known.clock(now).0.saturating_sub(stamp.0))
-            });
+            let written = self.groups.get(&group).and_then(|known| age_ms(known, message.index, now));
             let message = self.body(group, message).and_then(|body| Message::decode(&body).ok());
             rows.push(RetainedRow { message, topic, expiry_s, age_ms: written });
         }
@@ -423,12 +428,16 @@ impl Node {
         let age = |(place, (id, index)): (usize, &(GroupId, LogIndex))| {
             let group =
                 self.groups.get(id).filter(|group| place < LISTING_BODIES_MAX && group.is_leading())?;
-            let data = group.body(*index)?;
-            let stamp = BatchView::new(&data).ok()?.stamp();
-            Some(group.stamp(now).0.saturating_sub(stamp.0))
+            age_ms(group, *index, now)
         };
         entries.iter().enumerate().map(age).collect()
     }
+}
+
+/// How long ago an entry was written, by the replica's clock. It reads only the head: an entry may hold thousands of messages.
+fn age_ms(group: &Group, index: LogIndex, now: Duration) -> Option<u64> {
+    let head = group.message(MessageRef { index, offset: 0, bytes: BatchView::HEAD_BYTES })?;
+    Some(group.clock(now).0.saturating_sub(BatchView::new(&head).ok()?.stamp().0))
 }
 
 fn backlog(partition: GroupId, session: &SessionRef<'_>) -> BacklogRow {

@@ -24,7 +24,7 @@ pub struct TopQuery {
     top: Option<usize>,
     /// Only client identifiers with this prefix.
     prefix: Option<String>,
-    /// Only clients whose oldest message has waited at least this many seconds.
+    /// Of the top entries, only those whose oldest message has waited at least this many seconds.
     older_than_s: Option<u64>,
     /// Rank queues by messages or by bytes.
     #[serde(default)]

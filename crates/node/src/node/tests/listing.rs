@@ -149,6 +149,49 @@ fn longest_queues_come_first_with_the_age_of_what_waits() {
 }
 
 #[test]
+fn retained_messages_come_in_one_order_with_their_ages_however_they_are_spread() {
+    let mut world = World::new(1);
+    world.until("ready", World::ready);
+    world.connect(1, 1, "publisher", SessionExpiry::AtClose);
+    let all = groups(&world, 1);
+    let partition = |topic: &str| partition_of_topic(topic, 4);
+    // All of the second kind are in one partition, which is far more than its share.
+    let crowded = (0..).map(|n| format!("b/{n}")).filter(|topic| partition(topic) == all[0]).take(100);
+    let mut topics: Vec<String> = (0..200).map(|n| format!("a/{n}")).chain(crowded).collect();
+    for (number, topic) in (1..).zip(&topics) {
+        world.publish(1, 1, number, topic, partition(topic), true);
+    }
+    world.until("all applied", |world| world.applied(1, 1).len() == topics.len());
+    let until = world.now + Duration::from_secs(2);
+    world.until("time passed", |world| world.now > until);
+    topics.sort();
+
+    for max in [1, 7, limits::LISTING_BODIES_MAX] {
+        let (mut found, mut after) = (Vec::new(), None);
+        loop {
+            let slice = node(&world, 1).list_retained(
+                &all,
+                &subscription("#").filter,
+                after.as_ref(),
+                max,
+                world.now,
+            );
+            assert!(slice.rows.len() <= max);
+            for row in slice.rows {
+                assert_eq!(row.message.unwrap().topic, row.topic);
+                assert!((2000..3000).contains(&row.age_ms.unwrap()), "{:?}", row.age_ms);
+                found.push(row.topic.as_str().to_owned());
+            }
+            after = slice.resume;
+            if after.is_none() {
+                break;
+            }
+        }
+        assert_eq!(found, topics, "{max} in a slice");
+    }
+}
+
+#[test]
 fn slice_ends_after_so_many_looked_at_whatever_fits() {
     let mut world = World::new(1);
     world.until("ready", World::ready);
