@@ -23,6 +23,7 @@ mod membership;
 pub mod metrics_text;
 pub mod operate;
 mod policy;
+mod portions;
 mod publisher;
 pub mod queues;
 pub mod reload;

@@ -637,8 +637,14 @@ pub const BACKUP_STALL_MAX: Duration = Duration::from_secs(60);
 /// How long the connection of a backup may be without a new piece: a node reads the whole state of a group before its first.
 pub const BACKUP_PIECE_MAX: Duration = Duration::from_secs(300);
 
-/// Operations that wait for the cluster's decision. Operators are few.
+/// Requests whose operations wait for the cluster's decision. Operators are few.
 pub const OPERATIONS_MAX: usize = 64;
+
+/// Sessions, their subscriptions and batches of their messages that a bulk purge ends at once: a few milliseconds of each worker.
+pub const PURGE_PORTION_MAX: u64 = 1024;
+
+/// After this time a bulk purge begins no further portion, and its page ends early.
+pub const PURGE_TIME: Duration = Duration::from_secs(5);
 
 /// How long an operation waits for the cluster's decision.
 pub const OPERATION_TIMEOUT: Duration = Duration::from_secs(5);

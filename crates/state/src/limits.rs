@@ -170,6 +170,9 @@ pub const KEPT_LIST_FILTERS_MIN: usize = 128;
 /// while control has yet to apply as many commands of the partition.
 pub const EXPIRED_AT_ONCE_MAX: u64 = 256;
 
+/// The messages of such a batch, which cost about as much to drop as one subscription. It decides what an entry does, so replicas must agree on it.
+pub const MESSAGES_PER_SUBSCRIPTION: u64 = 128;
+
 /// Expired retained messages that an entry removes, besides one for each that it stores: about a millisecond of the worker.
 pub const RETAINED_EXPIRED_AT_ONCE_MAX: usize = 512;
 

@@ -3,7 +3,7 @@
 //! Owns: the routes, and which node is asked when there is no replica here.
 //! Does not: read or judge a session; `inquiry` does.
 //! Invariants: an explanation is of one replica, and says of which and up to which log index; a purge is answered when it is
-//! durable. Limits: `ADMIN_PAGE_ROWS_MAX`, `ADMIN_SUBSCRIPTIONS_MAX`.
+//! durable. Limits: `ADMIN_PAGE_ROWS_MAX`, `ADMIN_SUBSCRIPTIONS_MAX`, `PURGE_TIME`.
 
 use std::fmt::Write;
 
@@ -18,16 +18,18 @@ use quorate_node::node::{NodeStatus, Operation, SessionView};
 use quorate_node::routing::home_partition;
 use quorate_state::{FLOW_SESSION, GroupId, NO_SESSION, NodeId};
 use serde::Deserialize;
+use tokio::time::Instant;
 
 use crate::admin::error::{ApiError, ApiJson, ApiPath, ApiQuery};
 use crate::admin::gather::{Gathered, Places, ask_group, gather, holder, merge};
+use crate::admin::portions;
 use crate::admin::state::AdminState;
 use crate::inbox::operations::OperationError;
 use crate::inquiry::context::InquiryContext;
 use crate::inquiry::message::{Answer, Inquiry, Rows, SessionHolder, SessionsWanted};
 use crate::inquiry::session::{explain_here, node_of};
 use crate::inquiry::{ask, disconnects, session_findings};
-use crate::limits::{ADMIN_PAGE_ROWS, ADMIN_PAGE_ROWS_MAX};
+use crate::limits::{ADMIN_PAGE_ROWS, ADMIN_PAGE_ROWS_MAX, PURGE_TIME};
 
 /// Which page, and which sessions.
 #[derive(Debug, Default, Deserialize, utoipa::IntoParams)]
@@ -110,7 +112,7 @@ async fn page(admin: &AdminState, query: PageQuery) -> Result<SessionPage, ApiEr
 }
 
 /// Deletes the page of sessions that `GET` lists with the same parameters, each as in `DELETE
-/// /v1/sessions/{client_id}`.
+/// /v1/sessions/{client_id}`. If that takes long, the page ends early.
 #[utoipa::path(delete, path = "/v1/sessions", params(PageQuery), responses(
     (status = 200, description = "The sessions have ended; continue with `next` until it is null", body = PurgedPage),
     (status = 400, description = "No parameter selects sessions, or there is no such node", body = ErrorBody),
@@ -131,8 +133,13 @@ pub async fn purge_page(
     let offline_only = query.online == Some(false) || query.offline_for_s.is_some();
     let purge = if offline_only { Operation::PurgeOffline } else { Operation::Purge };
     let SessionPage { sessions, next, missing_partitions, .. } = page(&admin, query).await?;
-    let client_ids = sessions.iter().filter_map(|session| Text::parse(&session.client_id).ok());
-    let ended = operate_all(&admin, client_ids.map(purge).collect()).await?;
+    let purge_all = |portion: &[SessionSummary]| {
+        let client_ids = portion.iter().filter_map(|session| Text::parse(&session.client_id).ok());
+        operate_all(&admin, client_ids.map(purge).collect())
+    };
+    let (ended, stopped_after) =
+        portions::purge_page(&sessions, Instant::now() + PURGE_TIME, purge_all).await?;
+    let next = stopped_after.or(next);
     tracing::info!(ended, "sessions ended by an operator");
     Ok(Json(PurgedPage { ended, next, missing_partitions }))
 }
@@ -167,7 +174,7 @@ fn not_done(error: OperationError) -> ApiError {
         OperationError::Busy => ApiError::unavailable(
             "node_busy",
             error.to_string(),
-            "nothing was done: try again in a few seconds",
+            "retry in a few seconds: completed work is not repeated",
         ),
     }
 }

@@ -12,7 +12,7 @@ use quorate_node::event::Event;
 use quorate_node::node::{Operation, OperationNumber, RestEntries};
 use quorate_state::resource::{EventOutcome, ResourceEvent};
 use quorate_state::{GroupId, LogIndex, Message};
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::inbox::Inbox;
@@ -39,13 +39,21 @@ type Waiting = BTreeMap<OperationNumber, oneshot::Sender<Result<(), String>>>;
 pub type Taken = Result<EventOutcome, EventRefusal>;
 
 /// Who waits for which operation.
-#[derive(Default)]
 pub struct Operations {
+    /// A request takes one place, however many operations it has: a bulk deletion must not lock a revocation out.
+    places: Semaphore,
     state: Mutex<(OperationNumber, Waiting)>,
     /// Events take no place from operators. The connections of the admin listener bound them.
     events: Mutex<BTreeMap<OperationNumber, oneshot::Sender<Taken>>>,
     /// Nor do reads of a rest.
     rests: Mutex<BTreeMap<OperationNumber, oneshot::Sender<Option<RestEntries>>>>,
+}
+
+impl Default for Operations {
+    fn default() -> Self {
+        let places = Semaphore::new(OPERATIONS_MAX);
+        Operations { places, state: Mutex::default(), events: Mutex::default(), rests: Mutex::default() }
+    }
 }
 
 impl Operations {
@@ -55,26 +63,10 @@ impl Operations {
         inbox: &Inbox<Question>,
         operation: Operation,
     ) -> Result<(), OperationError> {
-        let (sender, receiver) = oneshot::channel();
-        let number = {
-            let (last, waiting) = &mut *self.state.lock();
-            waiting.retain(|_, sender| !sender.is_closed());
-            if waiting.len() >= OPERATIONS_MAX {
-                return Err(OperationError::Busy);
-            }
-            *last += 1;
-            waiting.insert(*last, sender);
-            *last
-        };
-        inbox.report(Event::Operate { number, operation });
-        match timeout(OPERATION_TIMEOUT, receiver).await {
-            Ok(Ok(outcome)) => outcome.map_err(OperationError::Refused),
-            Ok(Err(_)) | Err(_) => Err(OperationError::Undecided),
-        }
+        self.carry_out_all(inbox, vec![operation]).await
     }
 
-    /// Puts operations to the cluster together and waits until all are decided: the first reason why not. They take one
-    /// place together.
+    /// Puts operations to the cluster together and waits until all are decided: the first reason why not.
     pub async fn carry_out_all(
         &self,
         inbox: &Inbox<Question>,
@@ -90,13 +82,11 @@ impl Operations {
         inbox: &Inbox<Question>,
         operations: Vec<Operation>,
     ) -> Result<Vec<Result<(), OperationError>>, OperationError> {
+        let _place = self.places.try_acquire().map_err(|_| OperationError::Busy)?;
         let mut receivers = Vec::with_capacity(operations.len());
         {
             let (last, waiting) = &mut *self.state.lock();
             waiting.retain(|_, sender| !sender.is_closed());
-            if waiting.len() >= OPERATIONS_MAX {
-                return Err(OperationError::Busy);
-            }
             for operation in operations {
                 let (sender, receiver) = oneshot::channel();
                 *last += 1;
@@ -188,5 +178,37 @@ impl Operations {
             // The asker may have gone.
             let _told = waiting.send(outcome);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+    use quorate_codec::Text;
+
+    use super::*;
+
+    fn purge() -> Operation {
+        Operation::Purge(Text::from_static("client"))
+    }
+
+    #[tokio::test]
+    async fn request_takes_one_place_until_it_ends_however_many_operations_it_has() {
+        let (operations, inbox) = (Operations::default(), Inbox::default());
+        let start = |count| {
+            let mut request = Box::pin(operations.carry_out_all(&inbox, vec![purge(); count]));
+            assert_eq!(request.as_mut().now_or_never(), None, "it has a place, and waits");
+            request
+        };
+        let mut requests: Vec<_> = (1..OPERATIONS_MAX).map(|_| start(1000)).collect();
+        let single = start(1);
+        assert_eq!(operations.carry_out(&inbox, purge()).await, Err(OperationError::Busy));
+
+        requests.pop();
+        let _in_place_of_an_abandoned_one = start(1);
+        operations.decided(1000 * (OPERATIONS_MAX as u64 - 1) + 1, Err("no".to_owned()));
+        assert_eq!(single.await, Err(OperationError::Refused("no".to_owned())));
+        let _in_place_of_a_decided_one = start(1);
+        assert_eq!(operations.carry_out(&inbox, purge()).await, Err(OperationError::Busy));
     }
 }

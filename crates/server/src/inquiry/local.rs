@@ -156,23 +156,8 @@ async fn list_sessions(
     });
     let Slice { rows, resume } = found.await?;
     let names = look(&context.inbox, |node, _| names(node)).await?;
-    let rows = rows.iter().map(|row| summary(&names, row)).collect();
+    let rows = rows.iter().map(|row| session::summary(&names, row)).collect();
     Ok(Rows { rows, resume })
-}
-
-fn summary(names: &Names, SessionRow { partition, info, offline_ms }: &SessionRow) -> SessionSummary {
-    SessionSummary {
-        client_id: info.client_id.as_str().to_owned(),
-        partition: partition.0,
-        owner: info.owner.map(|owner| owner.node.0),
-        durable: info.durable,
-        subscriptions: info.subscriptions as u64,
-        queued_messages: info.queued_messages,
-        queued_bytes: info.queued_bytes,
-        inflight: info.inflight as u64,
-        node: name_of(names, info.owner),
-        offline_s: offline_ms.map(|ms| ms / 1000),
-    }
 }
 
 /// A topic filter as another node gave it.

@@ -155,7 +155,7 @@ pub enum Inquiry {
         /// The user.
         user: String,
     },
-    /// Client identifiers of the sessions in these groups that belong to some principals.
+    /// The sessions in these groups that belong to some principals.
     SessionsOf {
         /// Groups.
         groups: Vec<u32>,
@@ -167,6 +167,9 @@ pub enum Inquiry {
         max: usize,
     },
 }
+
+/// A principal, and a session that belongs to it.
+pub type OwnedSession = (String, SessionSummary);
 
 /// Which sessions.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -261,8 +264,8 @@ pub enum Answer {
     Refusals(Report),
     /// To [`Inquiry::LastUses`]: the id of each credential that was used, and the time in seconds since 1970.
     LastUses(Vec<(String, u64)>),
-    /// To [`Inquiry::SessionsOf`]: each client identifier with its principal and partition.
-    SessionsOf(Rows<(String, String, u32), String>),
+    /// To [`Inquiry::SessionsOf`].
+    SessionsOf(Rows<OwnedSession, String>),
     /// The node has no replica of the group, or does not lead it.
     NotHere,
     /// The node does not answer in time.

@@ -1,22 +1,22 @@
-//! Explains one session from this node's replica.
+//! Explains or sums up one session from this node's replica.
 //!
 //! Owns: the translation into the API's types. Does not: judge; see `session_findings`. Limits: `ADMIN_SUBSCRIPTIONS_MAX`.
 
 use quorate_access::{Mode, Policy};
 use quorate_api::{
     DroppedCount, InflightState, OldestMessage, QueueState, SessionExplanation, SessionNode, SessionOwner,
-    SessionState, SubscriptionState,
+    SessionState, SessionSummary, SubscriptionState,
 };
 use quorate_codec::Text;
 use quorate_node::node::stored_rights::rights_of;
-use quorate_node::node::{NodeStatus, ReplicaView, SessionView};
+use quorate_node::node::{NodeStatus, ReplicaView, SessionRow, SessionView};
 use quorate_state::command::SessionExpiry;
 use quorate_state::{InflightDetail, NodeId, SessionDetail, Timestamp};
 
 use crate::access::wall_time;
 use crate::disk::founding::overflow_name;
 use crate::inbox::question::{NoAnswer, Question, ask_bounded};
-use crate::inquiry::context::InquiryContext;
+use crate::inquiry::context::{InquiryContext, Names};
 use crate::inquiry::decision;
 use crate::inquiry::session_findings::findings;
 use crate::limits::ADMIN_SUBSCRIPTIONS_MAX;
@@ -154,5 +154,21 @@ fn inflight(inflight: &InflightDetail, window: u16, receive_max: u16) -> Infligh
             entry: oldest.entry.map(|index| index.0),
             sent_before: oldest.sent_before,
         }),
+    }
+}
+
+/// A session as a list shows it.
+pub fn summary(names: &Names, SessionRow { partition, info, offline_ms }: &SessionRow) -> SessionSummary {
+    SessionSummary {
+        client_id: info.client_id.as_str().to_owned(),
+        partition: partition.0,
+        owner: info.owner.map(|owner| owner.node.0),
+        durable: info.durable,
+        subscriptions: info.subscriptions as u64,
+        queued_messages: info.queued_messages,
+        queued_bytes: info.queued_bytes,
+        inflight: info.inflight as u64,
+        node: info.owner.and_then(|owner| names.get(&owner.node).cloned()),
+        offline_s: offline_ms.map(|ms| ms / 1000),
     }
 }

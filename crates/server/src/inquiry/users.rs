@@ -9,9 +9,10 @@ use quorate_access::Name;
 use quorate_node::node::{SessionFilter, SessionRow, Slice};
 use quorate_state::GroupId;
 
-use crate::inbox::question::NoAnswer;
-use crate::inquiry::context::InquiryContext;
-use crate::inquiry::message::Rows;
+use crate::inbox::question::{NoAnswer, look};
+use crate::inquiry::context::{InquiryContext, names};
+use crate::inquiry::message::{OwnedSession, Rows};
+use crate::inquiry::session::summary;
 use crate::inquiry::walk;
 
 /// The id of each credential of the user that has proved a login here, and when it last did.
@@ -22,14 +23,14 @@ pub fn last_uses(context: &InquiryContext, user: &str) -> Vec<(String, u64)> {
     ids.filter_map(|id| Some((id.to_string(), context.access.logins.last_use(&name, id)?.0))).collect()
 }
 
-/// Client identifier, principal and partition of the sessions that belong to these principals.
+/// The sessions that belong to these principals.
 pub async fn sessions(
     context: &InquiryContext,
     groups: Vec<GroupId>,
     principals: BTreeSet<String>,
     after: Option<String>,
     max: usize,
-) -> Result<Rows<(String, String, u32), String>, NoAnswer> {
+) -> Result<Rows<OwnedSession, String>, NoAnswer> {
     let principals = Arc::new(principals);
     let bytes = |row: &SessionRow| row.info.client_id.as_str().len() + row.info.principal.as_str().len();
     let found = walk::rows(context, after, max, bytes, move |node, now, after: Option<&String>, max| {
@@ -39,8 +40,7 @@ pub async fn sessions(
         slice
     });
     let Slice { rows, resume } = found.await?;
-    let rows = rows.iter().map(|SessionRow { info, partition, .. }| {
-        (info.client_id.as_str().to_owned(), info.principal.as_str().to_owned(), partition.0)
-    });
+    let names = look(&context.inbox, |node, _| names(node)).await?;
+    let rows = rows.iter().map(|row| (row.info.principal.as_str().to_owned(), summary(&names, row)));
     Ok(Rows { rows: rows.collect(), resume })
 }

@@ -8,12 +8,9 @@
 
 use crate::effect::{DropReason, Effect};
 use crate::ids::{CONTROL, Timestamp};
-use crate::limits::{EXPIRED_AT_ONCE_MAX, EXPIRY_WAIT_MS_MAX};
+use crate::limits::{EXPIRED_AT_ONCE_MAX, EXPIRY_WAIT_MS_MAX, MESSAGES_PER_SUBSCRIPTION};
 use crate::partition::Partition;
 use crate::session::Session;
-
-/// Dropped messages that count as one subscription, by estimate. It decides what an entry does, so replicas must agree on it.
-pub(super) const MESSAGES_PER_SUBSCRIPTION: u64 = 128;
 
 impl Partition {
     /// The session that ends next, and when. It waits while control is behind with this partition's routes, for each SUBSCRIBE

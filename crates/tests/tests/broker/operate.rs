@@ -10,7 +10,7 @@ use quorate_api::{
     SessionExplanation, SessionPage, SlowConsumers, SubscriptionPage,
 };
 use quorate_tests::client::Client;
-use quorate_tests::raw::{Connect, Packet, Raw, Will};
+use quorate_tests::raw::{Connect, Packet, Raw, Will, subscribe_bytes};
 use quorate_tests::{Cluster, wait_for};
 use serde::de::DeserializeOwned;
 
@@ -321,7 +321,40 @@ fn retained_messages_are_listed_read_and_deleted_on_any_node() {
     cluster.check_log().unwrap();
 }
 
-/// Runs a command that succeeds; what it prints.
+#[test]
+fn large_sessions_are_purged_in_portions() {
+    const SESSIONS: u64 = 6;
+    let cluster = Cluster::start("operate-portions", 1).unwrap();
+    let filters: Vec<String> = (0..600).map(|number| format!("plant/{number}")).collect();
+    let filters: Vec<&str> = filters.iter().map(String::as_str).collect();
+    // In one partition, a single portion would be a single entry.
+    let home = |client_id: &str| {
+        ask::<SessionExplanation>(&cluster, 0, "GET", &format!("/v1/sessions/{client_id}")).partition
+    };
+    let partition = home("gateway-0");
+    let client_ids = (0..).map(|number| format!("gateway-{number}")).filter(|id| home(id) == partition);
+    for (client_id, _) in client_ids.zip(0..SESSIONS) {
+        let (mut raw, _) = connect(&cluster, 0, &Connect::durable(&client_id));
+        raw.send(&subscribe_bytes(1, &filters)).unwrap();
+        assert!(matches!(raw.read().unwrap(), Some(Packet::Suback { reason: 1, .. })));
+        raw.disconnect().unwrap();
+    }
+    let listed =
+        |query: &str| ask::<SessionPage>(&cluster, 0, "GET", &format!("/v1/sessions?{query}")).sessions;
+    wait_for("all to be offline", || listed("online=true").is_empty().then_some(())).unwrap();
+    let applied = || {
+        let groups = cluster.state(0, false).unwrap().groups;
+        groups.iter().find(|group| group.id == partition).unwrap().applied
+    };
+
+    let before = applied();
+    let done = run(&cluster, 0, &["sessions", "purge", "--prefix", "gateway-", "--yes"]);
+    assert!(done.starts_with(&format!("{SESSIONS} sessions")), "{done}");
+    assert!(applied() - before >= SESSIONS, "an entry for each session");
+    assert_eq!(listed("prefix="), []);
+    cluster.check_log().unwrap();
+}
+
 #[test]
 fn many_sessions_and_retained_messages_go_at_once_and_no_other_ones() {
     let cluster = Cluster::start("operate_many", 3).unwrap();
@@ -371,6 +404,7 @@ fn many_sessions_and_retained_messages_go_at_once_and_no_other_ones() {
     assert!(!run(&cluster, 0, &["queues", "--prefix", "x"]).contains("kept"));
 }
 
+/// Runs a command that succeeds; what it prints.
 fn run(cluster: &Cluster, node: usize, arguments: &[&str]) -> String {
     let output = cluster.operate(node, arguments).unwrap();
     let errors = String::from_utf8_lossy(&output.stderr).into_owned();

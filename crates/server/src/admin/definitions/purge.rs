@@ -1,7 +1,7 @@
 //! Deletes the stored sessions of removed users.
 //!
 //! Invariants: a partition that may still hold such a session is named in the result. A session belongs to a name however the
-//! name was proved. Limits: `PURGE_NAMES` names and `ADMIN_PAGE_ROWS_MAX` sessions at a time.
+//! name was proved. Limits: `PURGE_NAMES` names and one portion of sessions at a time.
 
 use std::collections::BTreeSet;
 
@@ -12,9 +12,10 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::admin::definitions::limits::{PURGE_AGAIN_AFTER, PURGE_NAMES, PURGE_WAIT};
 use crate::admin::gather::{Gathered, Places, gather, merge};
+use crate::admin::portions::portions;
 use crate::admin::state::AdminState;
 use crate::inbox::operations::OperationError;
-use crate::inquiry::message::{Answer, Inquiry, Rows};
+use crate::inquiry::message::{Answer, Inquiry, OwnedSession, Rows};
 use crate::limits::ADMIN_PAGE_ROWS_MAX;
 
 /// What became of the sessions.
@@ -61,7 +62,9 @@ pub async fn sessions_of(admin: &AdminState, principals: &[String]) -> Purged {
         let mut after = None;
         loop {
             let Rows { rows, resume } = page(admin, &places, some, after, &mut purged).await;
-            delete(admin, rows, &mut purged).await;
+            for portion in portions(&rows, |(_, session)| session) {
+                delete(admin, portion, &mut purged).await;
+            }
             after = resume;
             if after.is_none() {
                 break;
@@ -77,7 +80,7 @@ async fn page(
     principals: &[String],
     after: Option<String>,
     purged: &mut Purged,
-) -> Rows<(String, String, u32), String> {
+) -> Rows<OwnedSession, String> {
     let mut groups = places.all();
     groups.retain(|group| !purged.missing_partitions.contains(group));
     let inquiry = |groups| Inquiry::SessionsOf {
@@ -92,18 +95,22 @@ async fn page(
         Answer::SessionsOf(rows) => Some(rows),
         _ => None,
     });
-    merge(rows.collect(), ADMIN_PAGE_ROWS_MAX, |(client_id, ..)| client_id.clone(), String::cmp)
+    merge(rows.collect(), ADMIN_PAGE_ROWS_MAX, |(_, session)| session.client_id.clone(), String::cmp)
 }
 
-async fn delete(admin: &AdminState, mut sessions: Vec<(String, String, u32)>, purged: &mut Purged) {
-    // A user that was added again in the meantime keeps its sessions.
-    sessions.retain(|(_, principal, _)| admin.access.definitions.read().policy.user(principal).is_none());
-    let purge = |(client_id, principal, partition): &(String, String, u32)| {
-        // The list may be old: another principal may have the client identifier by now.
-        let (client_id, principal) = (Text::parse(client_id).ok()?, Text::parse(principal).ok()?);
-        Some((Operation::PurgeOwned { client_id, principal }, *partition))
+async fn delete(admin: &AdminState, sessions: &[OwnedSession], purged: &mut Purged) {
+    let is_wanted = |(principal, session): &&OwnedSession| {
+        // A user that was added again in the meantime keeps its sessions. A partition that has failed would hold up each further portion.
+        admin.access.definitions.read().policy.user(principal).is_none()
+            && !purged.missing_partitions.contains(&session.partition)
     };
-    let (operations, partitions): (Vec<_>, Vec<_>) = sessions.iter().filter_map(purge).unzip();
+    let purge = |(principal, session): &OwnedSession| {
+        // The list may be old: another principal may have the client identifier by now.
+        let (client_id, principal) = (Text::parse(&session.client_id).ok()?, Text::parse(principal).ok()?);
+        Some((Operation::PurgeOwned { client_id, principal }, session.partition))
+    };
+    let (operations, partitions): (Vec<_>, Vec<_>) =
+        sessions.iter().filter(is_wanted).filter_map(purge).unzip();
     let Ok(outcomes) = admin.operations.carry_out_each(&admin.inbox, operations).await else {
         return purged.missing_partitions.extend(partitions);
     };

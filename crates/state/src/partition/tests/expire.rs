@@ -2,8 +2,7 @@
 
 use super::*;
 use crate::command::Voucher;
-use crate::limits::{EXPIRED_AT_ONCE_MAX, EXPIRY_WAIT_MS_MAX};
-use crate::partition::expire::MESSAGES_PER_SUBSCRIPTION;
+use crate::limits::{EXPIRED_AT_ONCE_MAX, EXPIRY_WAIT_MS_MAX, MESSAGES_PER_SUBSCRIPTION};
 
 const EXPIRY_S: u32 = 10;
 
