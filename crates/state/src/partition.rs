@@ -500,6 +500,7 @@ impl Partition {
         self.flows.remove(&id);
         self.share_ended(&session);
         self.totals.online -= u64::from(session.owner().is_some());
+        self.count_subscriptions(session.subscriptions.len());
         for (filter, subscription) in std::mem::take(&mut *session.subscriptions) {
             self.totals.subscriptions -= 1;
             if subscription.is_fed_here(&filter) {

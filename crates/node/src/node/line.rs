@@ -1,13 +1,15 @@
-//! Requests that make many copies of messages, before they enter this node's streams.
+//! Requests that make many copies of messages or change many subscriptions, before they enter this node's streams.
 //!
-//! Owns: their line. All clients of a node share its streams, and would otherwise wait for the whole of a burst or a backlog.
+//! Owns: their line. All clients of a node share its streams, and would otherwise wait for the whole of a burst, a backlog or
+//! a fleet's subscriptions.
 //! Invariants: a connection's requests keep their order; connections take turns; the end of a connection waits for no turn.
-//! Limits: the line counts as a stream in [`Node::congested`]. Spec: contract D15. See: docs/decisions/0076-copies-are-made-in-steps.md.
+//! Limits: the line counts as a stream in [`Node::congested`]. Spec: contract D15. See: docs/decisions/0076-copies-are-made-in-steps.md,
+//! docs/decisions/0113-bulk-requests-run-in-steps.md.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use quorate_state::hash::partition_of_client;
-use quorate_state::{ConnId, GroupId};
+use quorate_state::{CONTROL, ConnId, GroupId, Partition};
 
 use super::Node;
 use crate::copies;
@@ -25,6 +27,10 @@ pub(super) struct Line {
     last_ticket: u64,
     /// Those whose next request has not been looked at.
     fresh: VecDeque<ConnId>,
+    /// The connections of durable sessions that have sent a SUBSCRIBE or UNSUBSCRIBE since the line last moved.
+    subscribing: BTreeSet<ConnId>,
+    /// The connection whose SUBSCRIBE or UNSUBSCRIBE left the line last.
+    last_subscriber: Option<ConnId>,
     bytes: usize,
 }
 
@@ -82,14 +88,16 @@ impl Line {
         self.unpark(*self.parked.get(&group)?.values().next()?)
     }
 
-    /// Takes the next request of a connection that is in no list. If it has more, it is fresh again.
+    fn next_of(&self, conn: ConnId) -> Option<&Waiting> {
+        self.held.get(&conn)?.front()
+    }
+
+    /// Takes the next request of a connection that is in no list.
     fn pop(&mut self, conn: ConnId) -> Option<Waiting> {
         let held = self.held.get_mut(&conn)?;
         let waiting = held.pop_front()?;
         if held.is_empty() {
             self.held.remove(&conn);
-        } else {
-            self.fresh.push_back(conn);
         }
         Some(waiting)
     }
@@ -119,12 +127,33 @@ impl Node {
 
     /// Carries out the requests whose turn has come.
     pub(super) fn move_line(&mut self) {
+        self.line.subscribing.clear();
         while let Some(conn) = self.next_in_line() {
-            let next = self.line.held.get(&conn).and_then(VecDeque::front);
-            let groups = next.into_iter().flat_map(|waiting| &waiting.cost.groups);
-            if let Some(busy) = groups.copied().find(|group| self.is_copying(*group)) {
-                self.line.park(conn, busy);
-            } else if let Some(waiting) = self.line.pop(conn) {
+            self.give_turn(conn);
+        }
+    }
+
+    /// A turn is one request, and the changes of subscriptions that follow it as far as there is room. Their answers then share a write to
+    /// the client, which would otherwise cost as much as they do.
+    fn give_turn(&mut self, conn: ConnId) {
+        let mut is_first = true;
+        while let Some(next) = self.line.next_of(conn) {
+            let subscribes =
+                matches!(next.request, ClientRequest::Subscribe { .. } | ClientRequest::Unsubscribe { .. });
+            if !std::mem::take(&mut is_first) && !subscribes {
+                return self.line.fresh.push_back(conn);
+            }
+            // One client cannot bring more than `FILTERS_PENDING_MAX`, which a single packet may have too.
+            let is_alone =
+                subscribes && self.line.last_subscriber == Some(conn) && self.line.parked.is_empty();
+            let busy = next.cost.groups.iter().copied().find(|group| self.is_copying(*group));
+            if let Some(busy) = busy.filter(|_| !is_alone) {
+                return self.line.park(conn, busy);
+            }
+            if subscribes {
+                self.line.last_subscriber = Some(conn);
+            }
+            if let Some(waiting) = self.line.pop(conn) {
                 self.let_go(conn, waiting);
             }
         }
@@ -148,7 +177,12 @@ impl Node {
 
     fn is_copying(&self, group: GroupId) -> bool {
         // The streams of a dead incarnation never move, and its requests must not outlive it.
-        !self.renewing && self.streams.get(&group).is_some_and(NodeStream::is_copying)
+        !self.renewing
+            && match group {
+                // Its work shows in its bytes.
+                CONTROL => self.control_is_busy(),
+                _ => self.streams.get(&group).is_some_and(NodeStream::is_copying),
+            }
     }
 
     fn release_all_of(&mut self, conn: ConnId) {
@@ -170,7 +204,7 @@ impl Node {
     }
 
     /// As far as the replicas on this node can tell.
-    fn cost(&self, conn: ConnId, request: &ClientRequest) -> Option<Cost> {
+    fn cost(&mut self, conn: ConnId, request: &ClientRequest) -> Option<Cost> {
         let partitions = self.config.cluster.partitions;
         let estimator = |group| copies::estimator(self.groups.get(&group)?.machine(), self.copies_per_step());
         match request {
@@ -192,8 +226,18 @@ impl Node {
                 let (home, held) = self.held(conn)?;
                 Cost::of(estimator(home)?.copies_of_acknowledgements(held.session, packet_ids.len()), [home])
             }
+            ClientRequest::Subscribe { filters, .. } => self.cost_of_filters(conn, filters.len()),
+            ClientRequest::Unsubscribe { filters, .. } => self.cost_of_filters(conn, filters.len()),
             _ => None,
         }
+    }
+
+    /// A connection's first filter of a turn is free, so a client that subscribes to one at a time passes a fleet. So are those of a
+    /// transient session, which go to control, where no publish waits behind them.
+    fn cost_of_filters(&mut self, conn: ConnId, count: usize) -> Option<Cost> {
+        let (home, _) = self.held(conn).filter(|(_, held)| held.durable)?;
+        let free = usize::from(self.line.subscribing.insert(conn));
+        Cost::of(Partition::copies_of_subscriptions(count.saturating_sub(free)), [home, CONTROL])
     }
 }
 

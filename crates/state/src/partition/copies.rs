@@ -12,7 +12,7 @@ use crate::ids::SessionId;
 use crate::partition::Partition;
 use crate::wire::Reader;
 
-/// The estimated work of indexing and announcing a resumed subscription.
+/// The estimated work of making, resuming or ending a subscription.
 const COPIES_PER_SUBSCRIPTION: u64 = 16;
 
 /// Dropped messages that count as one copy, by estimate.
@@ -45,8 +45,13 @@ impl Partition {
         let Some(session) = self.sessions.by_client(client_id) else { return 0 };
         let waiting = session.unsent_messages() + session.inflight.len() as u64;
         let sent = waiting.min(receive_max.min(self.config.inflight_max).into());
-        sent.saturating_sub(1)
-            + (session.subscriptions.len() as u64).saturating_sub(1) * COPIES_PER_SUBSCRIPTION
+        sent.saturating_sub(1) + Self::copies_of_subscriptions(session.subscriptions.len().saturating_sub(1))
+    }
+
+    /// The same for making, resuming or ending so many subscriptions.
+    #[must_use]
+    pub fn copies_of_subscriptions(count: usize) -> u64 {
+        count as u64 * COPIES_PER_SUBSCRIPTION
     }
 
     /// The same for acknowledgements, which make room in it.
@@ -62,10 +67,16 @@ impl Partition {
         self.totals.subscriptions.saturating_sub(1)
     }
 
-    /// The copies that this replica has made since it was loaded, including those of refused messages, and the like work of dropping many.
+    /// The copies that this replica has made since it was loaded, including those of refused messages, and the like work of dropping many
+    /// and of changing subscriptions.
     #[must_use]
     pub fn copies_made(&self) -> u64 {
         self.copies_made
+    }
+
+    /// Counts the subscriptions that one command makes or ends.
+    pub(super) fn count_subscriptions(&mut self, count: usize) {
+        self.copies_made += Self::copies_of_subscriptions(count.saturating_sub(1));
     }
 
     /// Counts the messages that were dropped from queues since there were so many.

@@ -37,6 +37,7 @@ impl Partition {
             self.state.reply(place, Reply::refused("the session ends with its connection"), effects);
             return;
         }
+        self.count_subscriptions(filters.len());
         // [MQTT-3.8.4-5]: as if each filter had come alone.
         let mut results: Vec<_> =
             filters.iter().map(|filter| self.subscribe_one(session, filter, effects)).collect();
@@ -119,6 +120,7 @@ impl Partition {
         if !self.is_current(place, id, epoch, effects) {
             return;
         }
+        self.count_subscriptions(filters.len());
         let is_flow = self.flows.contains(&id);
         let existed =
             filters.iter().map(|filter| !is_flow && self.unsubscribe_one(id, filter, effects)).collect();

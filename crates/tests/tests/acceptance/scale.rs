@@ -1,6 +1,8 @@
 //! Ten times the usual size: everything still works, and the figures show what it costs. See: docs/benchmarks.md, "Scale".
 #![allow(clippy::print_stdout)]
 
+mod operators;
+
 use std::time::{Duration, Instant};
 
 use quorate_tests::raw::{Connect, Packet, Raw, expiring_bytes, publish_bytes, subscribe_bytes};
@@ -59,6 +61,16 @@ impl Run {
         });
         subscriber.disconnect().unwrap();
         self.line += &format!(" {what} {} ms;", gap.as_millis());
+        result
+    }
+
+    /// The same, with the time that the work takes.
+    fn time_and_watch<T: Send>(&mut self, what: &str, work: impl FnOnce(&mut Cluster) -> T + Send) -> T {
+        let (result, took) = self.watch(&format!("{what}: gap"), |cluster| {
+            let begin = Instant::now();
+            (work(cluster), begin.elapsed())
+        });
+        self.line += &format!(" took {} ms;", took.as_millis());
         result
     }
 
@@ -388,6 +400,38 @@ fn messages_flow_while_clients_with_a_million_filters_lose_a_node_leave_and_expi
             wait_at_most(Duration::from_secs(120), "the sessions to expire", have_ended).unwrap();
         });
         run.end();
+    }
+}
+
+/// As at a fleet's first start. Each client has filters of its own, and sends all its packets without waiting.
+#[test]
+#[ignore = "minutes long; see CONTRIBUTING.md"]
+fn messages_flow_while_a_fleet_subscribes_at_once() {
+    for (clients, packets, in_packet) in [(100, 1, 1000), (1000, 1, 1000), (10_000, 20, 1)] {
+        for (kind, session) in
+            [("durable", Connect::durable as fn(&str) -> Connect), ("transient", Connect::transient)]
+        {
+            let mut run = Run::start(kind, clients);
+            let open = |number: usize| {
+                let packet = |id: u16| {
+                    let filters: Vec<String> =
+                        (0..in_packet).map(|part| format!("plant/{number}/{id}/{part}")).collect();
+                    subscribe_bytes(id, &filters.iter().map(String::as_str).collect::<Vec<_>>())
+                };
+                let (raw, _) = connect(&run.cluster, number, &session(&format!("gateway-{number}")));
+                (raw, (1..=packets).flat_map(packet).collect())
+            };
+            let mut fleet: Vec<(Raw, Vec<u8>)> = (0..clients).map(open).collect();
+            run.time_and_watch("subscribe", |_| {
+                fleet.iter_mut().for_each(|(raw, bytes)| raw.send(bytes).unwrap());
+                for (raw, _) in &mut fleet {
+                    for _ in 0..packets {
+                        assert!(matches!(raw.read().unwrap(), Some(Packet::Suback { reason: 1, .. })));
+                    }
+                }
+            });
+            run.end();
+        }
     }
 }
 

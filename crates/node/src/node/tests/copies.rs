@@ -255,6 +255,133 @@ fn sessions_with_several_filters_resume_in_steps_that_others_can_pass() {
     assert!((100..100 + FLEET).all(|conn| is_back(&world, conn)));
 }
 
+/// SUBSCRIBEs or UNSUBSCRIBEs for the same filters, which reach node 2 before its next turn.
+fn change_subscriptions(world: &mut World, conns: &[u64], filters: &[String], in_packet: usize, adds: bool) {
+    for conn in conns {
+        for (filters, id) in filters.chunks(in_packet).zip(1..) {
+            let filters = filters.iter().map(|filter| subscription(&format!("{conn}/{filter}")));
+            let packet_id = PacketId::new(id).unwrap();
+            let request = match adds {
+                true => ClientRequest::Subscribe { packet_id, filters: filters.collect() },
+                false => {
+                    ClientRequest::Unsubscribe { packet_id, filters: filters.map(|one| one.filter).collect() }
+                }
+            };
+            world
+                .members
+                .get_mut(&NodeId(2))
+                .unwrap()
+                .node
+                .step(Event::Client(ConnId(*conn), request), world.now);
+        }
+    }
+    world.turn(NodeId(2));
+}
+
+/// The packet identifiers of a connection's SUBACKs or UNSUBACKs on node 2.
+fn answered(world: &World, conn: u64, adds: bool) -> Vec<u16> {
+    let id = |event: &ClientEvent| match event {
+        ClientEvent::Subscribed { packet_id, .. } if adds => Some(packet_id.get().get()),
+        ClientEvent::Unsubscribed { packet_id, .. } if !adds => Some(packet_id.get().get()),
+        _ => None,
+    };
+    world.events(2, conn).iter().filter_map(id).collect()
+}
+
+fn subscriptions_on(world: &World, node: u64) -> u64 {
+    let groups = world.members[&NodeId(node)].node.status(false, world.now).groups;
+    groups.iter().filter_map(|group| group.counts).map(|counts| counts.subscriptions).sum()
+}
+
+#[test]
+fn fleet_changes_its_subscriptions_in_steps_that_others_can_pass() {
+    const FILTERS: u64 = 8;
+    let filters: Vec<String> = (0..FILTERS).map(|number| number.to_string()).collect();
+    let conns: Vec<u64> = (1..=FLEET).collect();
+    for in_packet in [1, filters.len()] {
+        let mut world = with_fleet();
+        world.connect(2, 99, "bystander", SessionExpiry::AtClose);
+        for (adds, number) in [(true, 1), (false, 2)] {
+            let (before, earlier) = (subscriptions_on(&world, 2), answered(&world, FLEET, adds).len());
+            change_subscriptions(&mut world, &conns, &filters, in_packet, adds);
+            world.publish(2, 99, number, "other", PARTITIONS[3], false);
+            drain_until(&mut world, |world| world.applied(2, 99).contains(&number));
+            let changed = subscriptions_on(&world, 2).abs_diff(before);
+            assert!(changed <= FLEET * FILTERS / 2, "{changed} came before the publish");
+
+            let ids: Vec<u16> = (1..).take(filters.len() / in_packet).collect();
+            world.until("all answers", |world| {
+                conns.iter().all(|conn| answered(world, *conn, adds).len() >= earlier + ids.len())
+            });
+            for conn in &conns {
+                let mut answered = answered(&world, *conn, adds).split_off(earlier);
+                answered.sort_unstable();
+                assert_eq!(answered, ids, "connection {conn}");
+            }
+            world.drain();
+            assert_eq!(subscriptions_on(&world, 2).abs_diff(before), FLEET * FILTERS);
+        }
+        let of_packet = quorate_state::Partition::copies_of_subscriptions(in_packet - 1);
+        for member in world.members.values() {
+            assert_eq!((member.most_copies, member.node.line.bytes()), (of_packet, 0), "a packet in a turn");
+        }
+    }
+}
+
+/// Node 2 has connections 1 to 11. Steps have their usual size, so only control's entries hold subscriptions back.
+fn with_sessions(expiry: SessionExpiry) -> World {
+    let mut world = World::new(3);
+    world.until("ready", World::ready);
+    for conn in 1..=11 {
+        world.connect(2, conn, &format!("c{conn}"), expiry);
+    }
+    world
+}
+
+/// Eight filters, of which so many fill an entry of control.
+fn long_filters(in_entry: usize) -> Vec<String> {
+    let long = "x".repeat(limits::CONTROL_ENTRY_BYTES_MAX / in_entry);
+    (0..8).map(|number| format!("{long}/{number}")).collect()
+}
+
+/// The filters of a connection that have left the line of node 2.
+fn routed(world: &World, conn: u64) -> usize {
+    world.members[&NodeId(2)].node.connections.all[&ConnId(conn)].filters.len()
+}
+
+#[test]
+fn durable_subscriptions_wait_while_control_has_a_full_entry_but_a_single_one_passes() {
+    let conns: Vec<u64> = (1..=10).collect();
+    for (expiry, expected) in [(DURABLE, [8, 0, 0, 1]), (SessionExpiry::AtClose, [8, 8, 8, 1])] {
+        let mut world = with_sessions(expiry);
+        change_subscriptions(&mut world, &conns, &long_filters(8), 8, true);
+        change_subscriptions(&mut world, &[11], &["one".to_owned()], 1, true);
+        assert_eq!([1, 2, 10, 11].map(|conn| routed(&world, conn)), expected);
+        world.until("all SUBACKs", |world| (1..=11).all(|conn| answered(world, conn, true) == [1]));
+    }
+}
+
+#[test]
+fn subscriptions_of_a_connection_leave_the_line_together() {
+    let mut world = with_sessions(DURABLE);
+    let conns: Vec<u64> = (1..=10).collect();
+    change_subscriptions(&mut world, &conns, &long_filters(40), 1, true);
+    assert_eq!([1, 10].map(|conn| routed(&world, conn)), [8, 1]);
+    world.until("all SUBACKs", |world| conns.iter().all(|conn| answered(world, *conn, true).len() == 8));
+}
+
+#[test]
+fn client_does_not_wait_for_its_own_subscriptions_until_another_waits() {
+    let mut world = with_sessions(DURABLE);
+    let filters = long_filters(4);
+    change_subscriptions(&mut world, &[1], &filters, 2, true);
+    assert_eq!(routed(&world, 1), 8);
+    change_subscriptions(&mut world, &[2], &filters, 2, true);
+    change_subscriptions(&mut world, &[1], &filters, 2, false);
+    assert_eq!([1, 2].map(|conn| routed(&world, conn)), [8, 0]);
+    world.until("their turns", |world| [1, 2].map(|conn| routed(world, conn)) == [0, 8]);
+}
+
 #[test]
 fn connect_in_the_line_is_refused_when_its_node_is_declared_dead() {
     let mut world = with_returning_fleet();

@@ -1,0 +1,74 @@
+//! An operator's commands on a large cluster: how long they take, and how long they hold its clients up.
+//! See: docs/benchmarks.md, "Operating a large cluster".
+
+use quorate_tests::raw::Connect;
+
+use super::{FILTERS_PER_SESSION, Run, connect, publish, scattered, subscribe, visit_sessions};
+
+impl Run {
+    /// Times and watches a command that succeeds. Gives what it prints.
+    fn command(&mut self, what: &str, words: &[&str]) -> String {
+        let words: Vec<&str> = what.split(' ').chain(words.iter().copied()).collect();
+        let output = self.time_and_watch(what, |cluster| cluster.operate(0, &words).unwrap());
+        assert!(output.status.success(), "{words:?}: {}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    /// Lists all rows, of which so many must begin with `prefix`.
+    fn list(&mut self, what: &str, prefix: &str, expected: usize) {
+        let table = self.command(what, &["--limit", "0"]);
+        assert_eq!(table.lines().filter(|row| row.starts_with(prefix)).count(), expected, "{what}");
+    }
+
+    /// Deletes what a flag selects, which must be so many.
+    fn delete(&mut self, what: &str, [flag, value]: [&str; 2], expected: usize) {
+        let report = self.command(what, &[flag, value, "--yes"]).replace(',', "");
+        assert!(report.starts_with(&format!("{expected} ")), "{what}: {report}");
+    }
+}
+
+#[test]
+#[ignore = "minutes long; see CONTRIBUTING.md"]
+fn fleet_is_listed_backed_up_copied_to_a_new_disk_and_deleted() {
+    for count in [10_000, 100_000] {
+        let mut run = Run::start("operated", count);
+        let topics = count * FILTERS_PER_SESSION;
+        visit_sessions(&run.cluster, count, |number, raw, _| {
+            let filters = (0..FILTERS_PER_SESSION).map(|part| format!("orders/{number}/{part}"));
+            assert_eq!(subscribe(raw, filters), 1);
+        });
+        let states: Vec<String> = scattered(topics).map(|number| format!("plant/{number}/state")).collect();
+        publish(&run.cluster, &states, true, 0);
+
+        let file = run.cluster.dir().join("fleet.backup");
+        run.command("backup", &[file.to_str().unwrap()]);
+        run.list("sessions list", "pump-", count);
+        run.list("subscriptions list", "pump-", topics);
+        run.list("retained list", "plant/", topics);
+        run.cluster.kill(2).unwrap();
+        run.cluster.wipe(2).unwrap();
+        run.time_and_watch("new disk", |cluster| {
+            cluster.restart(2).and_then(|()| cluster.wait_ready(2)).unwrap();
+        });
+        run.delete("retained delete", ["--filter", "plant/#"], topics);
+        run.delete("sessions purge", ["--prefix", "pump-"], count);
+        run.end();
+    }
+}
+
+#[test]
+#[ignore = "minutes long; see CONTRIBUTING.md"]
+fn gateways_with_a_million_filters_are_purged() {
+    for count in [100, 1000] {
+        let mut run = Run::start("purged", count);
+        for number in 0..count {
+            let (mut raw, _) = connect(&run.cluster, number, &Connect::durable(&format!("gateway-{number}")));
+            assert_eq!(subscribe(&mut raw, (0..1000).map(|part| format!("plant/{number}/{part}"))), 1);
+            raw.disconnect().unwrap();
+        }
+        // The work that follows the subscriptions is not the purge's.
+        run.watch("before", |_| ());
+        run.delete("sessions purge", ["--prefix", "gateway-"], count);
+        run.end();
+    }
+}
