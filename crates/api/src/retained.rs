@@ -34,6 +34,9 @@ pub struct RetainedSummary {
     /// Seconds since it was published; absent when the node with the replica does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub age_s: Option<u64>,
+    /// Position in its partition's log, which changes when the message is replaced; absent like `age_s`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub log_index: Option<u64>,
 }
 
 /// Response to `DELETE /v1/retained`.

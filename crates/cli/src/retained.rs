@@ -275,6 +275,7 @@ mod tests {
             payload_bytes: 1200,
             expiry_s: None,
             age_s: Some(180),
+            log_index: Some(7),
         };
         let text = render(&[row]);
         let cells: Vec<&str> = text.lines().last().unwrap().split_whitespace().collect();

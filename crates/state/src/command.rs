@@ -418,10 +418,19 @@ pub enum Command {
         /// Whether live messages wait from now on.
         defer: bool,
     },
-    /// As `Purge`, unless the session has a connection: its client may have returned since an operator chose it. Not before level 3.
+    /// As `Purge`, if the session has been offline for so long: its client may have returned since an operator chose it. Not before level 3.
     PurgeOffline {
         /// Client identifier.
         client_id: Text,
+        /// The least time since its last connection.
+        seconds: u64,
+    },
+    /// Deletes a retained message, unless a later one has replaced it since an operator chose it. Not before level 3.
+    PurgeRetained {
+        /// Topic.
+        topic: TopicName,
+        /// The entry that stored the message.
+        index: LogIndex,
     },
     /// As `Purge`, if the session is still this principal's. Not before level 3.
     PurgeOwned {

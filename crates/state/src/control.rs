@@ -99,8 +99,8 @@ pub const WILLS_LEVEL: u32 = 3;
 /// From this level on, operators can change the limits of sessions.
 pub const LIMITS_LEVEL: u32 = 3;
 
-/// From this level on, partitions know `Command::PurgeOffline`.
-pub const PURGE_OFFLINE_LEVEL: u32 = 3;
+/// From this level on, partitions know `Command::PurgeOffline` and `Command::PurgeRetained`.
+pub const CONDITIONAL_PURGE_LEVEL: u32 = 3;
 
 /// From this level on, operators can define users, roles and rules.
 pub const DEFINITIONS_LEVEL: u32 = 3;
@@ -818,6 +818,7 @@ impl Apply for Control {
             | Command::ClaimMessage { .. }
             | Command::Purge { .. }
             | Command::PurgeOffline { .. }
+            | Command::PurgeRetained { .. }
             | Command::PurgeOwned { .. }
             | Command::ShareJoin { .. }
             | Command::ShareOffline { .. }

@@ -91,6 +91,7 @@ pub(crate) mod tag {
     pub(crate) const SUBSCRIBE_ROUTED: u8 = 56;
     pub(crate) const CHECK_ROUTE: u8 = 57;
     pub(crate) const ENQUEUE_SHARED: u8 = 58;
+    pub(crate) const PURGE_RETAINED: u8 = 59;
 }
 
 const PUBLISH_STORE_RETAINED: u8 = 0b01;
@@ -490,9 +491,15 @@ impl Command {
                 }
                 message.encode(out);
             }
-            Self::PurgeOffline { client_id } => {
+            Self::PurgeOffline { client_id, seconds } => {
                 out.put_u8(tag::PURGE_OFFLINE);
                 put_text(out, client_id.as_str());
+                out.put_u64_le(*seconds);
+            }
+            Self::PurgeRetained { topic, index } => {
+                out.put_u8(tag::PURGE_RETAINED);
+                put_text(out, topic.as_str());
+                out.put_u64_le(index.0);
             }
             Self::PurgeOwned { client_id, principal } => {
                 out.put_u8(tag::PURGE_OWNED);
@@ -762,7 +769,10 @@ impl Command {
                 let (session, epoch) = session_epoch(&mut reader)?;
                 Self::Unsubscribe { session, epoch, filters: list(&mut reader, Reader::topic_filter)? }
             }
-            tag::PURGE_OFFLINE => Self::PurgeOffline { client_id: reader.text()? },
+            tag::PURGE_OFFLINE => Self::PurgeOffline { client_id: reader.text()?, seconds: reader.u64()? },
+            tag::PURGE_RETAINED => {
+                Self::PurgeRetained { topic: reader.topic_name()?, index: LogIndex(reader.u64()?) }
+            }
             tag::PURGE_OWNED => Self::PurgeOwned { client_id: reader.text()?, principal: reader.text()? },
             tag::PURGE => Self::Purge { client_id: reader.text()? },
             tag::NODE_DOWN => {

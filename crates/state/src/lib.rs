@@ -78,8 +78,8 @@ pub use ids::*;
 pub use machine::Machine;
 pub use outbox::{Awaited, OutboxItem};
 pub use partition::{
-    Counts, FLOW_SESSION, FlowDetail, InflightDetail, NO_SESSION, OldestInflight, Partition, SessionDetail,
-    SessionInfo, SessionRef, ShareInfo, ShareMemberInfo,
+    Counts, FLOW_SESSION, FlowDetail, InflightDetail, NO_SESSION, NO_SUCH_RETAINED, OldestInflight,
+    Partition, SessionDetail, SessionInfo, SessionRef, ShareInfo, ShareMemberInfo,
 };
 pub use record::RestoreError;
 pub use retained::{RetainedItem, RetainedLook, RetainedSlice, TopicUsage};

@@ -34,7 +34,7 @@ use crate::site::Takeover;
 use crate::subscription::Subscribers;
 use crate::taken::Taken;
 use crate::topic_trie::TopicTrie;
-use crate::will::{DueWills, OwedWill};
+use crate::will::DueWills;
 use crate::wire::Reader;
 
 mod checkpoint;
@@ -47,6 +47,7 @@ mod invariants;
 mod limits;
 mod publish;
 mod publish_once;
+mod purge;
 mod resource;
 mod rewind;
 mod share;
@@ -59,6 +60,7 @@ mod will;
 
 use will::DisplacedEnd;
 
+pub use purge::{FLOW_SESSION, NO_SESSION, NO_SUCH_RETAINED};
 pub use share::{ShareInfo, ShareMemberInfo};
 
 pub use explain::{FlowDetail, InflightDetail, OldestInflight, SessionDetail};
@@ -419,63 +421,6 @@ impl Partition {
         }
     }
 
-    fn purge_offline(&mut self, place: Place, client_id: &str, effects: &mut Vec<Effect>) {
-        if self
-            .sessions
-            .by_client(client_id)
-            .is_some_and(|session| session.owner().is_some() || session.flow.is_some())
-        {
-            return self.state.reply(place, Reply::refused(NO_SESSION), effects);
-        }
-        self.purge(place, client_id, effects);
-    }
-
-    fn purge_owned(&mut self, place: Place, client_id: &str, principal: &str, effects: &mut Vec<Effect>) {
-        if self
-            .sessions
-            .by_client(client_id)
-            .is_none_or(|session| session.principal.name() != principal || session.flow.is_some())
-        {
-            return self.state.reply(place, Reply::refused(NO_SESSION), effects);
-        }
-        self.purge(place, client_id, effects);
-    }
-
-    fn purge(&mut self, place: Place, client_id: &str, effects: &mut Vec<Effect>) {
-        let Some(session) = self.sessions.by_client(client_id) else {
-            self.state.reply(place, Reply::refused(NO_SESSION), effects);
-            return;
-        };
-        if session.flow.is_some() {
-            return self.state.reply(place, Reply::refused(FLOW_SESSION), effects);
-        }
-        self.evict(session.id, effects);
-    }
-
-    /// Ends a session at once, with its connection.
-    fn evict(&mut self, id: SessionId, effects: &mut Vec<Effect>) {
-        self.displace(id, effects);
-        if let Some(client_id) = self.sessions.get(id).map(Session::client_text) {
-            self.fire_parted_will(client_id.as_str(), effects);
-        }
-        self.end_session(id, DropReason::SessionEnded, effects);
-    }
-
-    /// Has the connection of a session closed on an operator's behalf. The next one waits for that.
-    fn displace(&mut self, id: SessionId, effects: &mut Vec<Effect>) {
-        let Some((session, owner)) =
-            self.sessions.get(id).and_then(|session| Some((session, session.owner()?)))
-        else {
-            return;
-        };
-        let reason = quorate_codec::ReasonCode::ADMINISTRATIVE_ACTION;
-        effects.push(Effect::Close { owner, session: id, reason });
-        let (epoch, client_id) = (session.epoch, session.client_text());
-        let will = self.sessions.take_will(id).map(OwedWill::from);
-        self.will_owed(will.and_then(|will| will.client));
-        self.displaced.insert(epoch, client_id, owner, will);
-    }
-
     fn node_down(&mut self, node: NodeId, incarnation: Incarnation, effects: &mut Vec<Effect>) {
         self.state.streams.down(node, incarnation);
         self.wills_of_dead_node(node, incarnation, effects);
@@ -543,7 +488,12 @@ impl Partition {
             Command::DeferLive { session, epoch, defer } => {
                 self.defer_live(place, (session, epoch), defer, effects);
             }
-            Command::PurgeOffline { client_id } => self.purge_offline(place, client_id.as_str(), effects),
+            Command::PurgeOffline { client_id, seconds } => {
+                self.purge_offline(place, client_id.as_str(), seconds, effects);
+            }
+            Command::PurgeRetained { topic, index } => {
+                self.purge_retained(place, topic.as_str(), index, effects)
+            }
             Command::PurgeOwned { client_id, principal } => {
                 self.purge_owned(place, client_id.as_str(), principal.as_str(), effects);
             }
@@ -758,12 +708,6 @@ fn session_info(session: &Session) -> SessionInfo {
         inflight: session.inflight.len(),
     }
 }
-
-/// How a purge is refused when there is nothing to end.
-pub const NO_SESSION: &str = "the client identifier has no session";
-
-/// How the purge of a flow's session is refused.
-pub const FLOW_SESSION: &str = "the session belongs to a flow, and ends only with it";
 
 /// Position of a route that was never announced.
 const NO_ROUTE: StreamSeq = StreamSeq(0);

@@ -68,8 +68,8 @@ impl Retained {
         self.topics.len()
     }
 
-    pub(crate) fn contains(&self, topic: &str) -> bool {
-        self.topics.contains(topic)
+    pub(crate) fn get(&self, topic: &str) -> Option<RetainedMessage> {
+        self.topics.get(topic)
     }
 
     /// Stores a message; returns the one it replaces.

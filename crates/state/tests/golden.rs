@@ -354,7 +354,7 @@ fn level_3_commands() -> Vec<Command> {
         set_limits(Overflow::DropNewest),
         set_limits(Overflow::RejectPublisher),
         Command::DeferLive { session, epoch, defer: true },
-        Command::PurgeOffline { client_id: text("sensor-7") },
+        Command::PurgeOffline { client_id: text("sensor-7"), seconds: 3600 },
         connect(false, Voucher::Password),
         connect_by_token(None),
         define(),
@@ -362,6 +362,7 @@ fn level_3_commands() -> Vec<Command> {
         Command::Recall { session, epoch, packet_id: PacketId::new(258).unwrap() },
         Command::Decline { session, epoch, packet_ids: vec![PacketId::new(258).unwrap()] },
         Command::Prefetch { session, epoch },
+        Command::PurgeRetained { topic: TopicName::new(text("a/b")).unwrap(), index: LogIndex(258) },
     ]
 }
 

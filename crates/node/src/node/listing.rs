@@ -128,6 +128,8 @@ pub struct RetainedRow {
     pub expiry_s: Option<u32>,
     /// How long ago it was published, in milliseconds.
     pub age_ms: Option<u64>,
+    /// The entry that stored it.
+    pub index: LogIndex,
 }
 
 /// How the messages of a session wait.
@@ -350,9 +352,10 @@ impl Node {
                 return Slice { rows, resume: last };
             }
             bytes += usize::try_from(message.bytes).unwrap_or(usize::MAX);
-            let written = self.groups.get(&group).and_then(|known| age_ms(known, message.index, now));
+            let index = message.index;
+            let written = self.groups.get(&group).and_then(|known| age_ms(known, index, now));
             let message = self.body(group, message).and_then(|body| Message::decode(&body).ok());
-            rows.push(RetainedRow { message, topic, expiry_s, age_ms: written });
+            rows.push(RetainedRow { message, topic, expiry_s, age_ms: written, index });
         }
         Slice { rows, resume }
     }

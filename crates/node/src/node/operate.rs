@@ -9,8 +9,8 @@ use bytes::Bytes;
 use quorate_codec::{QoS, ReasonCode, Text, TopicName};
 use quorate_state::command::{AdvertisedListener, BackupStep, Command, Duty, Removal};
 use quorate_state::control::{
-    BACKUP_LEVEL, DEFINITIONS_LEVEL, LIMITS_LEVEL, LISTENERS_LEVEL, MEMBERSHIP_LEVEL, NodeStatus,
-    PASSIVE_SITE, PURGE_OFFLINE_LEVEL,
+    BACKUP_LEVEL, CONDITIONAL_PURGE_LEVEL, DEFINITIONS_LEVEL, LIMITS_LEVEL, LISTENERS_LEVEL,
+    MEMBERSHIP_LEVEL, NodeStatus, PASSIVE_SITE,
 };
 use quorate_state::definitions::Proposal;
 use quorate_state::hash::{partition_of_client, partition_of_topic};
@@ -72,8 +72,13 @@ pub enum Operation {
     },
     /// The session of a client identifier is to end at once, whatever waits for it.
     Purge(Text),
-    /// The same for a session that was seen offline. From level 3 on, it stays if it has a connection by then.
-    PurgeOffline(Text),
+    /// The same for a session that was seen offline. From level 3 on, it stays unless that still holds.
+    PurgeOffline {
+        /// Client identifier.
+        client_id: Text,
+        /// The least time since its last connection.
+        seconds: u64,
+    },
     /// The same for a session that is still this principal's.
     PurgeOwned {
         /// Client identifier.
@@ -82,7 +87,12 @@ pub enum Operation {
         principal: Text,
     },
     /// The retained message of a topic is to be deleted. Nobody is sent anything.
-    DeleteRetained(TopicName),
+    DeleteRetained {
+        /// Topic.
+        topic: TopicName,
+        /// The entry of the message that is meant, if it is a certain one. From level 3 on, any other stays.
+        index: Option<LogIndex>,
+    },
     /// Changes the role of the site.
     Site(Wish),
     /// Gives a group a piece of a fill. Answered when the group has applied it.
@@ -146,17 +156,21 @@ impl Node {
             Operation::Remove { node, removal } => (CONTROL, Command::NodeRemove { node, removal }),
             Operation::Finalize { level } => (CONTROL, Command::Finalize { level }),
             Operation::SetLimits { limits, replaces } => (CONTROL, Command::SetLimits { limits, replaces }),
-            Operation::PurgeOffline(client_id) if level >= PURGE_OFFLINE_LEVEL => {
-                (partition_of_client(client_id.as_str(), partitions), Command::PurgeOffline { client_id })
-            }
-            Operation::Purge(client_id) | Operation::PurgeOffline(client_id) => {
+            Operation::PurgeOffline { client_id, seconds } if level >= CONDITIONAL_PURGE_LEVEL => (
+                partition_of_client(client_id.as_str(), partitions),
+                Command::PurgeOffline { client_id, seconds },
+            ),
+            Operation::Purge(client_id) | Operation::PurgeOffline { client_id, .. } => {
                 (partition_of_client(client_id.as_str(), partitions), Command::Purge { client_id })
             }
             Operation::PurgeOwned { client_id, principal } => (
                 partition_of_client(client_id.as_str(), partitions),
                 Command::PurgeOwned { client_id, principal },
             ),
-            Operation::DeleteRetained(topic) => {
+            Operation::DeleteRetained { topic, index: Some(index) } if level >= CONDITIONAL_PURGE_LEVEL => {
+                (partition_of_topic(topic.as_str(), partitions), Command::PurgeRetained { topic, index })
+            }
+            Operation::DeleteRetained { topic, .. } => {
                 (partition_of_topic(topic.as_str(), partitions), delete_retained(topic))
             }
         };

@@ -12,7 +12,7 @@ use quorate_api::{
 use quorate_codec::{Text, TopicFilter, TopicName};
 use quorate_node::node::Operation;
 use quorate_node::routing::retained_partition;
-use quorate_state::GroupId;
+use quorate_state::{GroupId, LogIndex};
 use serde::Deserialize;
 
 use crate::admin::error::{ApiError, ApiQuery};
@@ -104,9 +104,13 @@ pub async fn delete_page(
             hint,
         ));
     }
+    // Without an age, a message that has replaced the listed one is meant as well: the replica that was read may lag.
+    let spares_newer = query.older_than_s.is_some();
     let RetainedPage { messages, next, incomplete_groups } = page(&admin, query).await?;
-    let topics = messages.iter().map(|message| parse_topic("topic", &message.topic));
-    let operations = topics.map(|topic| topic.map(Operation::DeleteRetained));
+    let operations = messages.iter().map(|message| {
+        let index = message.log_index.filter(|_| spares_newer).map(LogIndex);
+        parse_topic("topic", &message.topic).map(|topic| Operation::DeleteRetained { topic, index })
+    });
     let deleted = operate_all(&admin, operations.collect::<Result<_, _>>()?).await?;
     tracing::info!(deleted, "retained messages deleted by an operator");
     Ok(Json(RetainedDeletedPage { deleted, next, incomplete_groups }))
@@ -147,7 +151,7 @@ pub async fn delete(
     let topic = parse_topic("topic", &query.topic)?;
     let existed = find(&admin, &topic).await?.is_some();
     let group = home(&admin, &topic);
-    operate(&admin, Operation::DeleteRetained(topic), group).await?;
+    operate(&admin, Operation::DeleteRetained { topic, index: None }, group).await?;
     tracing::info!(group = group.0, existed, "retained message deleted by an operator");
     Ok(Json(RetainedDeleted { topic: query.topic, existed }))
 }

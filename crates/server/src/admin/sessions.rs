@@ -16,7 +16,7 @@ use quorate_api::{
 use quorate_codec::Text;
 use quorate_node::node::{NodeStatus, Operation, SessionView};
 use quorate_node::routing::home_partition;
-use quorate_state::{FLOW_SESSION, GroupId, NO_SESSION, NodeId};
+use quorate_state::{FLOW_SESSION, GroupId, NO_SESSION, NO_SUCH_RETAINED, NodeId};
 use serde::Deserialize;
 use tokio::time::Instant;
 
@@ -130,8 +130,11 @@ pub async fn purge_page(
             hint,
         ));
     }
-    let offline_only = query.online == Some(false) || query.offline_for_s.is_some();
-    let purge = if offline_only { Operation::PurgeOffline } else { Operation::Purge };
+    let offline_for = query.offline_for_s.or((query.online == Some(false)).then_some(0));
+    let purge = |client_id| match offline_for {
+        Some(seconds) => Operation::PurgeOffline { client_id, seconds },
+        None => Operation::Purge(client_id),
+    };
     let SessionPage { sessions, next, missing_partitions, .. } = page(&admin, query).await?;
     let purge_all = |portion: &[SessionSummary]| {
         let client_ids = portion.iter().filter_map(|session| Text::parse(&session.client_id).ok());
@@ -151,7 +154,8 @@ pub async fn operate_all(admin: &AdminState, operations: Vec<Operation>) -> Resu
     for outcome in each {
         match outcome {
             Ok(()) => done += 1,
-            Err(OperationError::Refused(why)) if why == NO_SESSION || why == FLOW_SESSION => {}
+            Err(OperationError::Refused(why))
+                if [NO_SESSION, FLOW_SESSION, NO_SUCH_RETAINED].contains(&why.as_str()) => {}
             Err(error) => return Err(not_done(error)),
         }
     }

@@ -290,6 +290,7 @@ async fn list_retained(
         payload_bytes: row.message.as_ref().map_or(0, |message| message.payload.len() as u64),
         expiry_s: row.expiry_s,
         age_s: row.age_ms.map(|ms| ms / 1000),
+        log_index: Some(row.index.0),
     };
     let resume = resume.map(|topic| topic.as_str().to_owned());
     Ok(Some(Rows { rows: rows.into_iter().map(summary).collect(), resume }))

@@ -185,7 +185,7 @@ impl Partition {
     fn can_retain(&self, message: &MessageView<'_>) -> bool {
         message.payload_is_empty
             || (self.retained.len() < self.config.retained_max && topic_name(message.topic).is_some())
-            || self.retained.contains(message.topic)
+            || self.retained.get(message.topic).is_some()
     }
 
     /// An empty payload deletes [MQTT-3.3.1-6, MQTT-3.3.1-7]; anything else replaces [MQTT-3.3.1-5].

@@ -22,6 +22,7 @@ mod hold;
 mod limits;
 mod once;
 mod prefetch;
+mod purge;
 mod random;
 mod resource;
 mod share;
@@ -690,29 +691,6 @@ fn purge_ends_a_session_at_once() {
     assert_eq!(group.machine.counts(), new().machine.counts());
     assert!(matches!(replies(&group.one(Command::Purge { client_id: text("c") }))[..], [Reply::Refused(_)]));
     group.machine.check();
-}
-
-#[test]
-fn purge_of_offline_sessions_spares_a_client_that_has_returned() {
-    let mut group = new();
-    let held = group.connect("c", 1);
-    let purge = || Command::PurgeOffline { client_id: text("c") };
-    assert_eq!(replies(&group.one(purge())), [Reply::refused(NO_SESSION)]);
-    group.disconnect(held);
-    assert_eq!(group.machine.counts().sessions, 1);
-    group.one(purge());
-    assert_eq!(group.machine.counts().sessions, 0);
-}
-
-#[test]
-fn purge_of_a_removed_user_spares_a_session_that_is_now_another_principals() {
-    let mut group = new();
-    group.connect("c", 1);
-    let purge = |principal| Command::PurgeOwned { client_id: text("c"), principal };
-    assert_eq!(replies(&group.one(purge(text("removed")))), [Reply::refused(NO_SESSION)]);
-    let principal = group.machine.sessions.by_client("c").unwrap().identity().name;
-    group.one(purge(principal));
-    assert_eq!(group.machine.counts().sessions, 0);
 }
 
 #[test]

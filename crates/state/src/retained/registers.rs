@@ -90,8 +90,8 @@ impl Registers {
         self.topics.len()
     }
 
-    pub(super) fn contains(&self, topic: &str) -> bool {
-        self.topics.contains_key(topic)
+    pub(super) fn get(&self, topic: &str) -> Option<RetainedMessage> {
+        self.topics.get(topic).map(Register::message)
     }
 
     /// In byte order of the topics, from a bound on.
@@ -149,7 +149,7 @@ impl Registers {
     /// Each topic that differs from the checkpoint, once and in no order, with its message or `None`. From now on the checkpoint has them.
     pub(super) fn take_changes(&mut self) -> impl Iterator<Item = (Box<str>, Option<RetainedMessage>)> {
         let changes = std::mem::take(&mut self.changes).into_iter();
-        let latest = changes.filter(|change| !change.deletes || !self.contains(&change.topic));
+        let latest = changes.filter(|change| !change.deletes || !self.topics.contains_key(&change.topic));
         latest.map(|change| {
             let message = change.message();
             (change.topic, message)

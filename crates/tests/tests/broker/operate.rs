@@ -402,6 +402,14 @@ fn many_sessions_and_retained_messages_go_at_once_and_no_other_ones() {
     let longest = run(&cluster, 0, &["queues", "--prefix", "ke"]);
     assert!(longest.contains("kept"), "{longest}");
     assert!(!run(&cluster, 0, &["queues", "--prefix", "x"]).contains("kept"));
+
+    for (arguments, done) in [
+        (["sessions", "purge", "--prefix", "kept", "--offline-for", "1s", "--yes"], "1 session"),
+        (["retained", "delete", "--filter", "kept", "--older-than", "1s", "--yes"], "1 retained"),
+    ] {
+        wait_for("what is old enough to go", || run(&cluster, 1, &arguments).starts_with(done).then_some(()))
+            .unwrap();
+    }
 }
 
 /// Runs a command that succeeds; what it prints.

@@ -248,10 +248,19 @@ fn operation_is_answered_on_any_node_when_the_partition_has_applied_it() {
     world.until("retained", |world| world.applied(1, 99).contains(&1000));
     let leader = node(&world, 1).leader_of(group).unwrap().0;
     let now = world.now;
-    let message = node(&world, leader).retained_message(&topic, now).unwrap().unwrap().message.unwrap();
-    assert_eq!(message.payload, "1000");
-    assert_eq!(operated(&mut world, 2, 2, Operation::DeleteRetained(topic.clone())), Ok(()));
+    let listed = node(&world, leader).retained_message(&topic, now).unwrap().unwrap();
+    assert_eq!(listed.message.unwrap().payload, "1000");
+    world.publish(1, 99, 1001, "kept", group, true);
+    world.until("replaced", |world| world.applied(1, 99).contains(&1001));
+    let delete = |index| Operation::DeleteRetained { topic: topic.clone(), index };
+    let spared = operated(&mut world, 2, 2, delete(Some(listed.index)));
+    assert_eq!(spared, Err(quorate_state::NO_SUCH_RETAINED.to_owned()));
+    assert_eq!(operated(&mut world, 2, 3, delete(None)), Ok(()));
     assert_eq!(node(&world, leader).retained_message(&topic, now), Some(None));
+
+    let purge = |seconds| Operation::PurgeOffline { client_id: text("c-1"), seconds };
+    assert_eq!(operated(&mut world, 2, 4, purge(3600)), Err(quorate_state::NO_SESSION.to_owned()));
+    assert_eq!(operated(&mut world, 2, 5, purge(0)), Ok(()));
 }
 
 #[test]

@@ -121,7 +121,7 @@ fn only_a_worker_gets_the_session_and_only_while_it_has_no_connection() {
         [Reply::refused(FLOW_SESSION)]
     );
     group.run(&[
-        Command::PurgeOffline { client_id: client_id.clone() },
+        Command::PurgeOffline { client_id: client_id.clone(), seconds: 0 },
         Command::PurgeOwned { principal: client_id.clone(), client_id },
     ]);
     let effects = group.one(worker(4));
