@@ -19,7 +19,7 @@ use quorate_codec::{QoS, SubscriptionOptions, TopicFilter};
 use quorate_state::command::{RouteTarget, SubscribeFilter};
 use quorate_state::small_map::SmallMap;
 use quorate_state::topic_trie::TopicTrie;
-use quorate_state::{ConnId, GroupId, Message, NodeId, PublishTarget};
+use quorate_state::{ConnId, GroupId, Message, NodeId, PublishTarget, RouteTargets};
 
 use crate::edge::{DirectDelivery, DirectMessage, LocalChange};
 use crate::limits::RESUMED_AT_ONCE_MAX;
@@ -70,14 +70,14 @@ pub struct Routing {
     me: NodeId,
     partitions: u32,
     version: u64,
-    /// Targets per filter, ordered, without duplicates, never empty.
-    routes: TopicTrie<Vec<RouteTarget>>,
+    /// Targets per filter, never empty.
+    routes: TopicTrie<RouteTargets>,
     /// Nodes whose routes are ignored.
     absent: Vec<NodeId>,
     /// Local subscriptions per filter, ordered by connection, one per connection, never empty.
     local: TopicTrie<SmallMap<ConnId, LocalSubscription>>,
     /// As `routes`, of shared subscriptions.
-    share_routes: ByShare<RouteTarget>,
+    share_routes: ByShare<RouteTargets>,
     /// As `local`, of shared subscriptions.
     share_members: Members,
     /// Messages handed over by [`Routing::hand_over`]: each has its own draw.
@@ -477,32 +477,23 @@ impl Routing {
         let targets = if filter.is_shared() {
             self.share_routes.entry(filter)
         } else {
-            self.routes.entry(filter.as_str(), || Vec::with_capacity(1))
+            self.routes.entry(filter.as_str(), RouteTargets::default)
         };
-        match targets.binary_search(&target) {
-            Ok(_) => false,
-            Err(at) => {
-                // Most filters have two targets, and the vector would grow to four.
-                targets.reserve_exact(1);
-                targets.insert(at, target);
-                true
-            }
-        }
+        targets.insert(target)
     }
 
     fn remove_route(&mut self, filter: &TopicFilter, target: RouteTarget) -> bool {
-        let shared = filter.is_shared();
-        let targets =
-            if shared { self.share_routes.get_mut(filter) } else { self.routes.get_mut(filter.as_str()) };
-        let Some(targets) = targets else { return false };
-        let Ok(at) = targets.binary_search(&target) else { return false };
-        targets.remove(at);
-        match (targets.is_empty(), shared) {
-            (true, true) => self.share_routes.remove(filter),
-            (true, false) => drop(self.routes.remove(filter.as_str())),
-            (false, _) => {}
+        let mut was_there = false;
+        let was_last = |targets: &mut RouteTargets| {
+            was_there = targets.remove(target);
+            targets.is_empty()
+        };
+        if filter.is_shared() {
+            self.share_routes.remove_if(filter, was_last);
+        } else {
+            self.routes.remove_if(filter.as_str(), was_last);
         }
-        true
+        was_there
     }
 
     fn add_local(&mut self, conn: ConnId, subscription: &SubscribeFilter, client: u64, durable: bool) {
@@ -539,11 +530,11 @@ impl Routing {
     }
 
     fn remove_unshared(&mut self, conn: ConnId, filter: &str) -> Option<LocalSubscription> {
-        let subscribers = self.local.get_mut(filter)?;
-        let removed = subscribers.remove(conn);
-        if subscribers.is_empty() {
-            self.local.remove(filter);
-        }
+        let mut removed = None;
+        self.local.remove_if(filter, |subscribers| {
+            removed = subscribers.remove(conn);
+            subscribers.is_empty()
+        });
         removed
     }
 }

@@ -21,6 +21,7 @@ use crate::group_state::{Apply, GroupState, Place};
 use crate::hash::partition_of_client;
 use crate::ids::{CONTROL, GroupId, Incarnation, LogIndex, MessageRef, NodeId, Timestamp};
 use crate::limits::LISTENERS_PER_NODE_MAX;
+use crate::route_targets::RouteTargets;
 use crate::site::{Standing, Takeover};
 use crate::wire::Reader;
 
@@ -31,7 +32,6 @@ mod refound;
 mod removal;
 mod routes;
 mod site;
-mod targets;
 
 pub use history::{Ancestor, History};
 pub use removal::{MemberState, Move, RemovalState};
@@ -213,7 +213,7 @@ pub struct Control {
     /// What an operator has set in place of the limits that the cluster began with.
     limits: Option<SessionLimits>,
     placement: BTreeMap<GroupId, Vec<NodeId>>,
-    routes: BTreeMap<TopicFilter, targets::Targets>,
+    routes: BTreeMap<TopicFilter, RouteTargets>,
     listeners: BTreeMap<NodeId, Vec<AdvertisedListener>>,
     /// Nodes that operators want gone.
     wishes: BTreeMap<NodeId, Wish>,

@@ -8,7 +8,7 @@ use quorate_codec::{PacketId, QoS, Text};
 
 use crate::command::{
     AdvertisedListener, BackupStep, Command, Duty, Identity, LeaderCommand, Message, NodeRecord,
-    PublishTarget, RetainedReceiver, RouteTarget, SessionExpiry, Voucher, Will,
+    PublishTarget, RetainedReceiver, RouteTarget, SessionExpiry, SubscribeFilter, Voucher, Will,
 };
 use crate::config::SessionLimits;
 use crate::field::Field;
@@ -605,6 +605,12 @@ impl Command {
                 38 + client_id.as_str().len() + principal.name.as_str().len()
             }
             Self::Disconnect { expiry, .. } => 19 + if expiry.is_some() { 5 } else { 0 },
+            Self::RouteAdd { filter, .. } | Self::RouteRemove { filter, .. } => 12 + filter.as_str().len(),
+            Self::Subscribe { filters, routed_after, .. } => {
+                let bytes =
+                    |one: &SubscribeFilter| 4 + one.filter.as_str().len() + one.identifier.map_or(0, |_| 4);
+                21 + filters.iter().map(bytes).sum::<usize>() + routed_after.map_or(0, |_| 8)
+            }
             Self::NodeDown { .. } | Self::NodeLost { .. } => 17,
             // The rest is rare: writing it is the simplest way to be right.
             rare => {

@@ -53,6 +53,7 @@ mod queue_size;
 mod record;
 mod reply;
 mod retained;
+mod route_targets;
 mod session;
 mod session_subscriptions;
 mod share;
@@ -83,6 +84,7 @@ pub use partition::{
 };
 pub use record::RestoreError;
 pub use retained::{RetainedItem, RetainedLook, RetainedSlice, TopicUsage};
+pub use route_targets::RouteTargets;
 pub use subscription_list::SubscriptionList;
 pub use topic_trie::TopicTrie;
 pub use wire::DecodeError;

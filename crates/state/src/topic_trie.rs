@@ -177,13 +177,18 @@ impl<V> TopicTrie<V> {
 
     /// Takes a filter out; returns its value.
     pub fn remove(&mut self, filter: &str) -> Option<V> {
+        self.remove_if(filter, |_| true)
+    }
+
+    /// Lets `is_spent` change the value of a filter, and takes the filter out if it says so; returns the value then.
+    pub fn remove_if(&mut self, filter: &str, is_spent: impl FnOnce(&mut V) -> bool) -> Option<V> {
         let (at, multi) = self.find(filter)?;
         let node = self.nodes.at_mut(at);
         let field = if multi { &mut node.hash } else { &mut node.value };
-        let slot = std::mem::replace(field, NONE);
-        if slot == NONE {
+        if *field == NONE || !is_spent(self.values.at_mut(*field)) {
             return None;
         }
+        let slot = std::mem::replace(field, NONE);
         self.prune(at);
         Some(self.values.remove(slot))
     }

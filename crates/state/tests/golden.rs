@@ -960,6 +960,7 @@ fn commands_of_early_routes_are_written_and_read_alike() {
     let written = commands.map(|command| {
         let mut out = bytes::BytesMut::new();
         command.encode(&mut out);
+        assert_eq!(out.len(), command.encoded_len());
         assert_eq!(Command::decode(&mut out.clone().freeze()), Ok(command));
         hex(&out)
     });

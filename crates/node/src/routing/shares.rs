@@ -14,7 +14,7 @@ use std::sync::Arc;
 use quorate_codec::{QoS, TopicFilter};
 use quorate_state::command::RouteTarget;
 use quorate_state::topic_trie::TopicTrie;
-use quorate_state::{ConnId, GroupId, NodeId};
+use quorate_state::{ConnId, GroupId, NodeId, RouteTargets};
 
 use super::LocalSubscription;
 use super::route_match::Granted;
@@ -58,7 +58,7 @@ impl Draw {
 #[derive(Debug)]
 pub(super) struct ByShare<T> {
     /// By plain filter: the groups with that filter in the order of their texts, never empty, and what is stored of each.
-    groups: TopicTrie<Vec<(TopicFilter, Vec<T>)>>,
+    groups: TopicTrie<Vec<(TopicFilter, T)>>,
 }
 
 impl<T> Default for ByShare<T> {
@@ -67,35 +67,30 @@ impl<T> Default for ByShare<T> {
     }
 }
 
-impl<T> ByShare<T> {
+impl<T: Default> ByShare<T> {
     /// What is stored of a group; empty and to be filled when there was nothing.
-    pub(super) fn entry(&mut self, share: &TopicFilter) -> &mut Vec<T> {
+    pub(super) fn entry(&mut self, share: &TopicFilter) -> &mut T {
         let groups = self.groups.entry(plain(share), Vec::new);
         let at = match search(groups, share) {
             Ok(at) => at,
             Err(at) => {
-                groups.insert(at, (share.clone(), Vec::new()));
+                groups.insert(at, (share.clone(), T::default()));
                 at
             }
         };
         &mut groups.get_mut(at).expect("found or inserted at this place").1
     }
 
-    /// What is stored of a group.
-    pub(super) fn get_mut(&mut self, share: &TopicFilter) -> Option<&mut Vec<T>> {
-        let groups = self.groups.get_mut(plain(share))?;
-        let at = search(groups, share).ok()?;
-        groups.get_mut(at).map(|(_, stored)| stored)
-    }
-
-    /// Forgets a group.
-    pub(super) fn remove(&mut self, share: &TopicFilter) {
-        let Some(groups) = self.groups.get_mut(plain(share)) else { return };
-        let Ok(at) = search(groups, share) else { return };
-        groups.remove(at);
-        if groups.is_empty() {
-            self.groups.remove(plain(share));
-        }
+    /// Lets `is_spent` change what is stored of a group, and forgets the group if it says so.
+    pub(super) fn remove_if(&mut self, share: &TopicFilter, is_spent: impl FnOnce(&mut T) -> bool) {
+        self.groups.remove_if(plain(share), |groups| {
+            if let Ok(at) = search(groups, share)
+                && groups.get_mut(at).is_some_and(|(_, stored)| is_spent(stored))
+            {
+                groups.remove(at);
+            }
+            groups.is_empty()
+        });
     }
 }
 
@@ -153,7 +148,7 @@ impl ShareMatch {
 
 /// The groups that match `topic`, with their routes.
 pub(super) fn matches(
-    routes: &ByShare<RouteTarget>,
+    routes: &ByShare<RouteTargets>,
     members: &Members,
     topic: &str,
     me: NodeId,

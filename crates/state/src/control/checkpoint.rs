@@ -10,7 +10,6 @@ use crate::command::AdvertisedListener;
 use crate::config::SessionLimits;
 use crate::control::LEVEL;
 use crate::control::removal::{Members, Wish};
-use crate::control::targets::Targets;
 use crate::control::{ClusterConfig, Control, Node, NodeStatus, own_record};
 use crate::encode::{
     duty, listeners, node_record, put_duty, put_listeners, put_node_record, put_route_target, route_target,
@@ -19,6 +18,7 @@ use crate::group_state::put_meta_head;
 use crate::hash::records_hash;
 use crate::ids::{CONTROL, GroupId, LogIndex, NodeId, Timestamp};
 use crate::record::{Key, KeyReader, RECORD_VERSION, RestoreError, kind};
+use crate::route_targets::RouteTargets;
 use crate::wire::{DecodeError, Reader, put_count, put_text};
 
 impl Control {
@@ -208,7 +208,7 @@ fn is_route(key: &[u8]) -> bool {
     key.first() == Some(&kind::ROUTES)
 }
 
-fn route_of(key: &[u8], content: &Bytes) -> Result<(TopicFilter, Targets), RestoreError> {
+fn route_of(key: &[u8], content: &Bytes) -> Result<(TopicFilter, RouteTargets), RestoreError> {
     let mut key = KeyReader::new(key)?;
     let targets = targets_of(content).map_err(key.content())?;
     let filter = Text::parse(key.text()?).ok().and_then(|filter| TopicFilter::new(filter).ok());
@@ -275,16 +275,16 @@ fn voters_of(content: &Bytes) -> Result<Vec<NodeId>, DecodeError> {
     Ok(voters)
 }
 
-fn targets_content(targets: &Targets) -> Vec<u8> {
+fn targets_content(targets: &RouteTargets) -> Vec<u8> {
     let mut out = BytesMut::new();
     put_count(&mut out, targets.len());
     targets.iter().for_each(|target| put_route_target(&mut out, *target));
     out.into()
 }
 
-fn targets_of(content: &Bytes) -> Result<Targets, DecodeError> {
+fn targets_of(content: &Bytes) -> Result<RouteTargets, DecodeError> {
     let mut reader = Reader::new(content);
-    let mut targets = Targets::default();
+    let mut targets = RouteTargets::default();
     for _ in 0..reader.length()? {
         targets.insert(route_target(&mut reader)?);
     }

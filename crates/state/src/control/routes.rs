@@ -60,13 +60,14 @@ impl Control {
             return;
         }
         // The command's filter would keep its whole log entry in memory.
-        let filter = route.key().clone();
-        if route.get().is_empty() {
-            route.remove();
+        let filter = if route.get().is_empty() {
+            let (filter, _) = route.remove_entry();
             self.dirty_routes.delete(filter.clone());
+            filter
         } else {
-            self.dirty_routes.put(filter.clone(), true);
-        }
+            self.dirty_routes.put(route.key().clone(), true);
+            route.key().clone()
+        };
         effects.push(Effect::RouteChanged { filter, target, added: false });
     }
 

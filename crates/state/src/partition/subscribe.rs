@@ -166,10 +166,11 @@ impl Partition {
 
     /// Takes the session from the filter's subscribers; the last one takes the route along.
     pub(super) fn unlink(&mut self, id: SessionId, filter: &TopicFilter) {
-        let Some(subscribers) = self.filters.get_mut(filter.as_str()) else { return };
-        subscribers.sessions.remove(id);
-        if subscribers.sessions.is_empty() {
-            self.filters.remove(filter.as_str());
+        let was_last = |subscribers: &mut Subscribers| {
+            subscribers.sessions.remove(id);
+            subscribers.sessions.is_empty()
+        };
+        if self.filters.remove_if(filter.as_str(), was_last).is_some() {
             let target = RouteTarget::Partition(self.config.group);
             self.state.post(CONTROL, &Command::RouteRemove { filter: filter.clone(), target });
             self.dirty_routes.delete(filter.clone());

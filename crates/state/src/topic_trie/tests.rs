@@ -56,6 +56,19 @@ fn match_topic_of_examples_in_the_specification_agrees() {
 }
 
 #[test]
+fn conditional_removal_keeps_the_changed_value_until_it_is_spent() {
+    let mut trie = TopicTrie::new();
+    trie.insert("a/#", 2);
+    let count_down = |count: &mut u32| {
+        *count -= 1;
+        *count == 0
+    };
+    assert_eq!(trie.remove_if("a", |_| panic!("the node has no value for this filter")), None);
+    assert_eq!((trie.remove_if("a/#", count_down), trie.get("a/#")), (None, Some(&1)));
+    assert_eq!((trie.remove_if("a/#", count_down), trie.nodes.len()), (Some(0), 1));
+}
+
+#[test]
 fn remove_of_all_filters_leaves_only_the_root() {
     let filters = ["a/b/c", "a/+/c", "a/#", "#", "+", "+/+/#", "", "/", "a//b", "a/b"];
     let mut trie = TopicTrie::new();

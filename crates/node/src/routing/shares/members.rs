@@ -41,7 +41,7 @@ impl Members {
         let left = members.remove(place_of(members, conn)?);
         if members.is_empty() {
             self.lists.remove(share);
-            self.index.remove(share);
+            self.index.remove_if(share, |()| true);
         }
         Some(left)
     }
