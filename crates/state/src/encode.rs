@@ -29,6 +29,7 @@ pub(crate) mod member;
 mod message;
 mod share;
 
+pub use message::MessageOutline;
 pub(crate) use message::MessageView;
 pub(crate) use share::ShareDispatch;
 

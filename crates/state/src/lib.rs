@@ -74,6 +74,7 @@ pub use command::{
 pub use config::{Overflow, PartitionConfig, SessionLimits};
 pub use control::{ClusterConfig, Control, LEVEL, NodeStatus};
 pub use effect::{Effect, Reply};
+pub use encode::MessageOutline;
 pub use entry::{BatchBuilder, BatchView};
 pub use ids::*;
 pub use machine::Machine;

@@ -15,8 +15,8 @@ use quorate_codec::{Text, TopicFilter, TopicName};
 use quorate_state::command::SubscribeFilter;
 use quorate_state::hash::partition_of_topic;
 use quorate_state::{
-    BatchView, GroupId, LogIndex, Message, MessageRef, NodeId, Owner, Partition, RetainedLook, SessionId,
-    SessionInfo, SessionRef, TopicUsage,
+    BatchView, GroupId, LogIndex, Message, MessageOutline, MessageRef, NodeId, Owner, Partition,
+    RetainedLook, SessionId, SessionInfo, SessionRef, TopicUsage,
 };
 
 use super::Node;
@@ -120,16 +120,16 @@ pub struct SessionRow {
 /// A retained message without its payload.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RetainedRow {
-    /// The message; `None` when its body cannot be read here.
-    pub message: Option<Message>,
+    /// Where it is stored.
+    pub at: MessageRef,
+    /// `None` when its body cannot be read here.
+    pub outline: Option<MessageOutline>,
     /// Topic.
     pub topic: TopicName,
     /// Remaining lifetime in seconds.
     pub expiry_s: Option<u32>,
     /// How long ago it was published, in milliseconds.
     pub age_ms: Option<u64>,
-    /// The entry that stored it.
-    pub index: LogIndex,
 }
 
 /// How the messages of a session wait.
@@ -346,16 +346,16 @@ impl Node {
         }
         let mut rows: Vec<RetainedRow> = Vec::new();
         let mut bytes = 0;
-        for (group, (topic, message, expiry_s)) in items {
+        for (group, (topic, at, expiry_s)) in items {
             if rows.len() == max || bytes >= LISTING_BYTES_MAX {
                 let last = rows.last().map(|row| row.topic.clone());
                 return Slice { rows, resume: last };
             }
-            bytes += usize::try_from(message.bytes).unwrap_or(usize::MAX);
-            let index = message.index;
-            let written = self.groups.get(&group).and_then(|known| age_ms(known, index, now));
-            let message = self.body(group, message).and_then(|body| Message::decode(&body).ok());
-            rows.push(RetainedRow { message, topic, expiry_s, age_ms: written, index });
+            // The first read of an entry takes all of it, to check it.
+            bytes += usize::try_from(at.bytes).unwrap_or(usize::MAX);
+            let written = self.groups.get(&group).and_then(|known| age_ms(known, at.index, now));
+            let outline = MessageOutline::of(at, &topic, |part| self.body(group, part));
+            rows.push(RetainedRow { at, outline, topic, expiry_s, age_ms: written });
         }
         Slice { rows, resume }
     }
@@ -381,11 +381,20 @@ impl Node {
     }
 
     /// The retained message of a topic, as the replica here has it; the outer `None` when there is no replica here.
-    pub fn retained_message(&self, topic: &TopicName, now: Duration) -> Option<Option<RetainedRow>> {
+    pub fn retained_message(
+        &self,
+        topic: &TopicName,
+        now: Duration,
+    ) -> Option<Option<(RetainedRow, Message)>> {
         let group = partition_of_topic(topic.as_str(), self.config.cluster.partitions);
         self.readable(group)?;
         let filter = TopicFilter::new(topic.text().clone()).ok()?;
-        Some(self.list_retained(&[group], &filter, None, 1, now).rows.into_iter().next())
+        let row = self.list_retained(&[group], &filter, None, 1, now).rows.into_iter().next();
+        Some(
+            row.and_then(|row| {
+                Message::decode(&self.body(group, row.at)?).ok().map(|message| (row, message))
+            }),
+        )
     }
 
     /// The `top` first sessions of these groups in an order, among the next ones after a client identifier, of those that begin with

@@ -286,11 +286,11 @@ async fn list_retained(
     let Slice { rows, resume } = found.await?;
     let summary = |row: RetainedRow| RetainedSummary {
         topic: row.topic.as_str().to_owned(),
-        qos: row.message.as_ref().map_or(0, |message| message.qos as u8),
-        payload_bytes: row.message.as_ref().map_or(0, |message| message.payload.len() as u64),
+        qos: row.outline.map_or(0, |outline| outline.qos as u8),
+        payload_bytes: row.outline.map_or(0, |outline| outline.payload_bytes as u64),
         expiry_s: row.expiry_s,
         age_s: row.age_ms.map(|ms| ms / 1000),
-        log_index: Some(row.index.0),
+        log_index: Some(row.at.index.0),
     };
     let resume = resume.map(|topic| topic.as_str().to_owned());
     Ok(Some(Rows { rows: rows.into_iter().map(summary).collect(), resume }))
@@ -300,12 +300,11 @@ async fn retained_message(context: &InquiryContext, topic: String) -> Result<Ans
     let Some(topic) = topic_of(&topic) else { return Ok(Answer::Unknown) };
     let found = look(&context.inbox, move |node, now| node.retained_message(&topic, now)).await?;
     let Some(found) = found else { return Ok(Answer::NotHere) };
-    let message = found.and_then(|RetainedRow { message, topic, expiry_s, .. }| {
-        let message = message?;
+    let message = found.map(|(RetainedRow { topic, expiry_s, .. }, message)| {
         let properties = PublishProperties::decode_forwarded(&message.properties).unwrap_or_default();
         let text = |text: &Text| text.as_str().to_owned();
         let user = properties.user_properties.iter();
-        Some(RetainedMessage {
+        RetainedMessage {
             topic: topic.as_str().to_owned(),
             qos: message.qos as u8,
             payload_base64: BASE64.encode(&message.payload),
@@ -313,7 +312,7 @@ async fn retained_message(context: &InquiryContext, topic: String) -> Result<Ans
             content_type: properties.content_type.as_ref().map(text),
             user_properties: user.map(|(name, value)| (text(name), text(value))).collect(),
             expiry_s,
-        })
+        }
     });
     Ok(Answer::RetainedMessage(message))
 }

@@ -178,7 +178,11 @@ fn retained_messages_come_in_one_order_with_their_ages_however_they_are_spread()
             );
             assert!(slice.rows.len() <= max);
             for row in slice.rows {
-                assert_eq!(row.message.unwrap().topic, row.topic);
+                let (_, message) = node(&world, 1).retained_message(&row.topic, world.now).unwrap().unwrap();
+                assert_eq!(
+                    (&message.topic, message.payload.len()),
+                    (&row.topic, row.outline.unwrap().payload_bytes)
+                );
                 assert!((2000..3000).contains(&row.age_ms.unwrap()), "{:?}", row.age_ms);
                 found.push(row.topic.as_str().to_owned());
             }
@@ -248,12 +252,12 @@ fn operation_is_answered_on_any_node_when_the_partition_has_applied_it() {
     world.until("retained", |world| world.applied(1, 99).contains(&1000));
     let leader = node(&world, 1).leader_of(group).unwrap().0;
     let now = world.now;
-    let listed = node(&world, leader).retained_message(&topic, now).unwrap().unwrap();
-    assert_eq!(listed.message.unwrap().payload, "1000");
+    let (listed, message) = node(&world, leader).retained_message(&topic, now).unwrap().unwrap();
+    assert_eq!(message.payload, "1000");
     world.publish(1, 99, 1001, "kept", group, true);
     world.until("replaced", |world| world.applied(1, 99).contains(&1001));
     let delete = |index| Operation::DeleteRetained { topic: topic.clone(), index };
-    let spared = operated(&mut world, 2, 2, delete(Some(listed.index)));
+    let spared = operated(&mut world, 2, 2, delete(Some(listed.at.index)));
     assert_eq!(spared, Err(quorate_state::NO_SUCH_RETAINED.to_owned()));
     assert_eq!(operated(&mut world, 2, 3, delete(None)), Ok(()));
     assert_eq!(node(&world, leader).retained_message(&topic, now), Some(None));
