@@ -1,9 +1,11 @@
 //! An operator's commands on a large cluster: how long they take, and how long they hold its clients up.
 //! See: docs/benchmarks.md, "Operating a large cluster".
 
-use quorate_tests::raw::Connect;
+use quorate_tests::raw::{Connect, publish_bytes};
 
-use super::{FILTERS_PER_SESSION, Run, connect, publish, scattered, subscribe, visit_sessions};
+use super::{
+    FILTERS_PER_SESSION, Run, connect, publish, publish_packets, scattered, subscribe, visit_sessions,
+};
 
 impl Run {
     /// Times and watches a command that succeeds. Gives what it prints.
@@ -52,6 +54,23 @@ fn fleet_is_listed_backed_up_copied_to_a_new_disk_and_deleted() {
         });
         run.delete("retained delete", ["--filter", "plant/#"], topics);
         run.delete("sessions purge", ["--prefix", "pump-"], count);
+        run.end();
+    }
+}
+
+/// The larger size is far beyond the cache.
+#[test]
+#[ignore = "minutes long; see CONTRIBUTING.md"]
+fn large_retained_messages_are_listed_and_deleted() {
+    let picture = vec![7; 64 * 1024];
+    for count in [2000, 20_000] {
+        let mut run = Run::start("pictures", count);
+        let topics: Vec<String> = scattered(count).map(|number| format!("camera/{number}")).collect();
+        publish_packets(&run.cluster, &topics, |topic, id| publish_bytes(topic, &picture, true, Some(id)), 0);
+        // The work that follows the publishes is not the list's.
+        run.watch("before", |_| ());
+        run.list("retained list", "camera/", count);
+        run.delete("retained delete", ["--filter", "camera/#"], count);
         run.end();
     }
 }
