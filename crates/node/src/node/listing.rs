@@ -390,11 +390,8 @@ impl Node {
         self.readable(group)?;
         let filter = TopicFilter::new(topic.text().clone()).ok()?;
         let row = self.list_retained(&[group], &filter, None, 1, now).rows.into_iter().next();
-        Some(
-            row.and_then(|row| {
-                Message::decode(&self.body(group, row.at)?).ok().map(|message| (row, message))
-            }),
-        )
+        let message = row.as_ref().and_then(|row| Message::decode(&self.body(group, row.at)?).ok());
+        Some(row.zip(message))
     }
 
     /// The `top` first sessions of these groups in an order, among the next ones after a client identifier, of those that begin with
