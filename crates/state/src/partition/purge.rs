@@ -1,7 +1,7 @@
 //! What an operator deletes: sessions and retained messages.
 //!
 //! Invariants: a purge's condition is checked in the entry that deletes. The list that it was chosen from can be seconds old, and
-//! a client may have been acknowledged since. A refused purge changes nothing. See: docs/decisions/0113-bulk-requests-run-in-steps.md.
+//! a client may have been acknowledged since. A refused purge changes nothing. See: docs/decisions/0114-deletions-carry-their-condition.md.
 
 use crate::effect::{DropReason, Effect, Reply};
 use crate::group_state::Place;
