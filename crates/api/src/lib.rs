@@ -9,6 +9,7 @@
 
 pub mod cluster;
 pub mod definitions;
+pub mod diagnosis;
 pub mod duty;
 pub mod error;
 pub mod event;
@@ -38,6 +39,7 @@ pub use cluster::{
     ClusterState, GroupKind, GroupState, GroupStatus, NodeState, NodeStatus, PlacementViolation,
     ReplicaStatus, Totals,
 };
+pub use diagnosis::Diagnosis;
 pub use error::{ErrorBody, ErrorDetail};
 pub use event::{Event, EventPage};
 pub use figures::{FigurePage, Figures, NodeFigures};
@@ -53,4 +55,4 @@ pub use session::{
 };
 pub use subscription::{Subscription, SubscriptionPage};
 pub use trace::{Direction, TraceEnd, TraceLine, TraceRequest, TracedPacket};
-pub use why::{Diagnosis, GroupExplanation, GroupReplica, Why};
+pub use why::{GroupExplanation, GroupReplica, Why};

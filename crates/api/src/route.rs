@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::why::Diagnosis;
+use crate::diagnosis::Diagnosis;
 
 /// Response to `GET /v1/route`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -1,12 +1,13 @@
 //! `GET /v1/why` and `GET /v1/groups/{id}`: what is wrong with a node or a group, and what to do about it.
 //!
-//! Owns: [`Diagnosis`] and the answers made of them. Does not: judge; the server does.
+//! Owns: the answers that consist of [`Diagnosis`] findings. Does not: judge; the server does.
 //! Invariants: one diagnosis for each cause, not for each symptom; when nothing is wrong there is one that says so.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::cluster::{GroupKind, GroupState};
+use crate::diagnosis::Diagnosis;
 
 /// Response to `GET /v1/why`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -17,20 +18,6 @@ pub struct Why {
     pub ready: bool,
     /// Findings, most important first.
     pub findings: Vec<Diagnosis>,
-}
-
-/// The cause of a problem, or a note on the current state.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Diagnosis {
-    /// Short stable name in snake_case, such as `no_quorum`.
-    pub code: String,
-    /// A description for people.
-    pub message: String,
-    /// Suggested action.
-    pub hint: String,
-    /// Effects of this cause, which clear when it does.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub consequences: Vec<String>,
 }
 
 /// Response to `GET /v1/groups/{id}`.
