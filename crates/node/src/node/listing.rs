@@ -380,7 +380,8 @@ impl Node {
         (usage, resume.map(|topic| (group, topic)).or(next))
     }
 
-    /// The retained message of a topic, as the replica here has it; the outer `None` when there is no replica here.
+    /// The retained message of a topic, as the replica here has it. The outer `None` says to ask another replica: there is none here, or
+    /// its log lacks the message.
     pub fn retained_message(
         &self,
         topic: &TopicName,
@@ -389,9 +390,11 @@ impl Node {
         let group = partition_of_topic(topic.as_str(), self.config.cluster.partitions);
         self.readable(group)?;
         let filter = TopicFilter::new(topic.text().clone()).ok()?;
-        let row = self.list_retained(&[group], &filter, None, 1, now).rows.into_iter().next();
-        let message = row.as_ref().and_then(|row| Message::decode(&self.body(group, row.at)?).ok());
-        Some(row.zip(message))
+        let Some(row) = self.list_retained(&[group], &filter, None, 1, now).rows.pop() else {
+            return Some(None);
+        };
+        let message = Message::decode(&self.body(group, row.at)?).ok()?;
+        Some(Some((row, message)))
     }
 
     /// The `top` first sessions of these groups in an order, among the next ones after a client identifier, of those that begin with

@@ -293,3 +293,19 @@ fn kick_closes_exactly_the_connection_named_once() {
         session.is_some_and(|session| session.info.owner.is_none() && session.subscriptions.len() == 1)
     });
 }
+
+#[test]
+fn replica_that_lacks_the_body_of_a_retained_message_leaves_the_answer_to_another() {
+    let memory = MemoryShares { entries_bytes_max: 0, ..MemoryShares::default() };
+    let mut world = World::with_memory((1..=3).map(record).collect(), 1, memory);
+    world.until("ready", World::ready);
+    world.connect(1, 1, "publisher", SessionExpiry::AtClose);
+    let topic = TopicName::new(text("kept")).unwrap();
+    world.publish(1, 1, 1, "kept", partition_of_topic("kept", cluster_config().partitions), true);
+    let has_it =
+        |world: &World, id| matches!(node(world, id).retained_message(&topic, world.now), Some(Some(_)));
+    world.until("retained everywhere", |world| (1..=3).all(|id| has_it(world, id)));
+
+    world.members[&NodeId(2)].log.0.lock().unwrap().clear();
+    assert_eq!(node(&world, 2).retained_message(&topic, world.now), None);
+}
