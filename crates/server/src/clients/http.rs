@@ -11,6 +11,7 @@ mod answer;
 mod body;
 mod request;
 mod session;
+mod stream;
 
 use std::convert::Infallible;
 use std::pin::pin;
@@ -34,6 +35,7 @@ use crate::clients::context::ClientContext;
 use crate::clients::http::answer::{Failure, Response, Taken, respond};
 use crate::clients::http::request::Order;
 use crate::clients::http::session::Session;
+use crate::clients::http::stream::QuickAckStream;
 use crate::limits::{CLIENT_CLOSE_TIMEOUT, HTTP_HEAD_BYTES_MAX, HTTP_IDLE_MAX};
 use crate::net::carrier::Carrier;
 use crate::status::client_log::Who;
@@ -118,7 +120,7 @@ impl Caller {
             .header_read_timeout(None)
             .max_header_size(HTTP_HEAD_BYTES_MAX)
             .max_buf_size(HTTP_HEAD_BYTES_MAX)
-            .serve_connection(TokioIo::new(stream), service);
+            .serve_connection(TokioIo::new(QuickAckStream::new(stream)), service);
         let mut connection = pin!(connection);
         tokio::select! {
             ended = connection.as_mut() => return ended,

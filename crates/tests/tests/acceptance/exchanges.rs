@@ -3,7 +3,7 @@
 //! Each is the median and the 90th percentile of `ROUNDS` exchanges, one after the other. No time is asserted.
 
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpListener;
+use std::net::{TcpListener, TcpStream};
 use std::time::Instant;
 
 use quorate_tests::mosquitto::Mosquitto;
@@ -64,16 +64,43 @@ fn times_of_exchanges_with_a_webhook() {
     stream.set_nonblocking(false).and(stream.set_read_timeout(Some(DEADLINE))).unwrap();
     let mut reader = BufReader::new(&stream);
     let times = times_of(|_| {
-        let mut head = Vec::new();
-        while !head.ends_with(b"\r\n\r\n") {
-            assert!(reader.read_until(b'\n', &mut head).unwrap() > 0, "the connection has ended");
-        }
+        http_head(&mut reader);
         reader.read_exact(&mut [0]).unwrap();
         (&stream).write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n").unwrap();
         (&stream).write_all(b"ok").unwrap();
     });
     println!("three nodes, a webhook's request, answered in two writes: {times}");
     cluster.check_log().unwrap();
+}
+
+#[test]
+#[ignore = "a measurement; see docs/benchmarks.md"]
+fn times_of_publishes_over_http() {
+    let mut cluster = Cluster::start("exchanges-http", 3).unwrap();
+    cluster.configure(0, |text| text.replace("\"websocket\"", "\"http\"")).unwrap();
+    cluster.stop(0).and_then(|()| cluster.restart(0)).and_then(|()| cluster.wait_settled()).unwrap();
+    let mqtt_port = cluster.node(0).mqtt_port;
+    crate::offline_session(mqtt_port, "archive", "reading");
+    let stream = TcpStream::connect(("127.0.0.1", mqtt_port + 1000)).unwrap();
+    stream.set_read_timeout(Some(DEADLINE)).unwrap();
+    let mut reader = BufReader::new(&stream);
+    let request = b"POST /publish/reading HTTP/1.1\r\nContent-Length: 1\r\n\r\n1";
+    for (writes, first) in [("one write", request.len()), ("two writes", request.len() - 1)] {
+        let times = times_of(|_| {
+            request.chunks(first).for_each(|part| (&stream).write_all(part).unwrap());
+            assert!(http_head(&mut reader).starts_with(b"HTTP/1.1 204"));
+        });
+        println!("three nodes, a durable publish over HTTP in {writes}: {times}");
+    }
+    cluster.check_log().unwrap();
+}
+
+fn http_head(reader: &mut impl BufRead) -> Vec<u8> {
+    let mut head = Vec::new();
+    while !head.ends_with(b"\r\n\r\n") {
+        assert!(reader.read_until(b'\n', &mut head).unwrap() > 0, "the connection has ended");
+    }
+    head
 }
 
 /// A line for each exchange.

@@ -126,3 +126,37 @@ fn beginnings_of_handshakes_records_frames_and_packets_are_acknowledged() {
         }
     }
 }
+
+#[test]
+fn parts_of_http_requests_are_acknowledged() {
+    const PARTS: [&[u8]; 3] = [b"POST /publish/t HTTP/1.1\r\n", b"Content-Length: 2\r\n\r\n", b"o"];
+    let folder = TestFolder::new();
+    let authority = Authority::new();
+    authority.write(folder.path(), "localhost");
+    let kinds = [ListenerKind::Tcp, ListenerKind::Http, ListenerKind::HttpTls];
+    let node = start(&folder, kinds.map(|kind| listener(kind, folder.path())).into());
+    let mut witness = TestClient::connect(node.mqtt(), "witness", None);
+    for (place, kind) in kinds.into_iter().enumerate().skip(1) {
+        let socket = socket_to(&node, place);
+        let mut stream = layered(Box::new(socket.try_clone().unwrap()), kind, &authority.client(None));
+        let mut post_halting_after = |halt: usize| {
+            let (first, rest) = PARTS.split_at(halt);
+            stream.write_all(&first.concat()).and_then(|()| stream.flush()).unwrap();
+            let acknowledged = is_acknowledged(&socket, &mut witness);
+            stream.write_all(&[&rest.concat()[..], b"n"].concat()).and_then(|()| stream.flush()).unwrap();
+            let mut answer = Vec::new();
+            while !answer.ends_with(b"\r\n\r\n") {
+                let mut byte = [0];
+                stream.read_exact(&mut byte).unwrap();
+                answer.extend(byte);
+            }
+            assert!(answer.starts_with(b"HTTP/1.1 204"), "{}", String::from_utf8_lossy(&answer));
+            acknowledged
+        };
+        // The kernel acknowledges the first segments of a connection by itself.
+        for _ in 0..3 {
+            post_halting_after(1);
+        }
+        assert_each_is_acknowledged(kind.name(), || (1..=PARTS.len()).map(&mut post_halting_after).collect());
+    }
+}
