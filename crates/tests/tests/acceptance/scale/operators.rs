@@ -6,8 +6,21 @@ use quorate_tests::raw::{Connect, publish_bytes};
 use super::{
     FILTERS_PER_SESSION, Run, connect, publish, publish_packets, scattered, subscribe, visit_sessions,
 };
+use crate::backup::{quorate, text};
 
 impl Run {
+    /// Creates so many offline sessions, and a retained message for each of their filters. Gives the number of filters.
+    fn fill(&self, count: usize) -> usize {
+        let topics = count * FILTERS_PER_SESSION;
+        visit_sessions(&self.cluster, count, |number, raw, _| {
+            let filters = (0..FILTERS_PER_SESSION).map(|part| format!("orders/{number}/{part}"));
+            assert_eq!(subscribe(raw, filters), 1);
+        });
+        let states: Vec<String> = scattered(topics).map(|number| format!("plant/{number}/state")).collect();
+        publish(&self.cluster, &states, true, 0);
+        topics
+    }
+
     /// Times and watches a command that succeeds. Gives what it prints.
     fn command(&mut self, what: &str, words: &[&str]) -> String {
         let words: Vec<&str> = what.split(' ').chain(words.iter().copied()).collect();
@@ -34,16 +47,10 @@ impl Run {
 fn fleet_is_listed_backed_up_copied_to_a_new_disk_and_deleted() {
     for count in [10_000, 100_000] {
         let mut run = Run::start("operated", count);
-        let topics = count * FILTERS_PER_SESSION;
-        visit_sessions(&run.cluster, count, |number, raw, _| {
-            let filters = (0..FILTERS_PER_SESSION).map(|part| format!("orders/{number}/{part}"));
-            assert_eq!(subscribe(raw, filters), 1);
-        });
-        let states: Vec<String> = scattered(topics).map(|number| format!("plant/{number}/state")).collect();
-        publish(&run.cluster, &states, true, 0);
+        let topics = run.fill(count);
 
         let file = run.cluster.dir().join("fleet.backup");
-        run.command("backup", &[file.to_str().unwrap()]);
+        run.command("backup", &[text(&file)]);
         run.list("sessions list", "pump-", count);
         run.list("subscriptions list", "pump-", topics);
         run.list("retained list", "plant/", topics);
@@ -54,6 +61,46 @@ fn fleet_is_listed_backed_up_copied_to_a_new_disk_and_deleted() {
         });
         run.delete("retained delete", ["--filter", "plant/#"], topics);
         run.delete("sessions purge", ["--prefix", "pump-"], count);
+        run.end();
+    }
+}
+
+#[test]
+#[ignore = "minutes long; see CONTRIBUTING.md"]
+fn fleet_is_restored_with_its_backlogs() {
+    let payloads: Vec<Vec<u8>> = (0..10).map(|round| format!("{round:01000}").into_bytes()).collect();
+    for count in [10_000, 100_000] {
+        let mut run = Run::start("restored", count);
+        let topics = run.fill(count);
+        let orders: Vec<String> = (0..count).map(|number| format!("orders/{number}/0")).collect();
+        for payload in &payloads {
+            publish_packets(
+                &run.cluster,
+                &orders,
+                |topic, id| publish_bytes(topic, payload, false, Some(id)),
+                0,
+            );
+        }
+        let file = run.cluster.dir().join("fleet.backup");
+        run.command("backup", &[text(&file)]);
+
+        run.cluster.kill_all().unwrap();
+        for place in 0..3 {
+            run.cluster.wipe(place).unwrap();
+            let config = run.cluster.config_file(place);
+            run.time("restore", |_| quorate(&["restore", text(&file), "--config", text(&config)]));
+        }
+        run.restart();
+        run.list("retained list", "plant/", topics);
+        run.time("resume each", |cluster| {
+            visit_sessions(cluster, count, |number, raw, present| {
+                assert!(present, "session {number}");
+                for payload in &payloads {
+                    let message = raw.receive().unwrap();
+                    assert_eq!((&message.topic, &message.payload), (&orders[number], payload));
+                }
+            });
+        });
         run.end();
     }
 }
