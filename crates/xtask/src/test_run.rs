@@ -15,6 +15,9 @@ const PANIC_LINES_MAX: usize = 12;
 /// How long the output may stay open after cargo has ended.
 const OUTPUT_WAIT_MAX: Duration = Duration::from_secs(5);
 
+/// Tests that run at once, beyond one for each core. A test of real processes waits for two thirds of its time.
+const EXTRA_THREADS: usize = 2;
+
 /// Runs all tests against the debug build of the program.
 pub fn workspace(root: &Path) -> Result<()> {
     let arguments = ["test", "--locked", "--workspace", "--no-fail-fast"];
@@ -22,6 +25,10 @@ pub fn workspace(root: &Path) -> Result<()> {
     let mut cargo = cargo_command(root)
         .args(arguments)
         .env("QUORATE_BIN", target_folder(root)?.join("debug").join("quorate"))
+        .env(
+            "RUST_TEST_THREADS",
+            std::env::var("RUST_TEST_THREADS").unwrap_or_else(|_| threads().to_string()),
+        )
         .stdout(Stdio::piped())
         .spawn()
         .context("start cargo test")?;
@@ -36,6 +43,10 @@ pub fn workspace(root: &Path) -> Result<()> {
     let panics = receiver.recv_timeout(OUTPUT_WAIT_MAX).unwrap_or_default();
     ensure!(status.success(), "cargo test ended with {status}\n{}", panics.join("\n"));
     Ok(())
+}
+
+fn threads() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from) + EXTRA_THREADS
 }
 
 /// The first lines of each panic, without its backtrace.
