@@ -82,6 +82,10 @@ impl Run {
 
     fn restart(&mut self) {
         self.cluster.kill_all().unwrap();
+        self.start_again();
+    }
+
+    fn start_again(&mut self) {
         self.time("restart", |cluster| {
             (0..3).for_each(|place| cluster.restart(place).unwrap());
             (0..3).for_each(|place| cluster.wait_ready(place).unwrap());

@@ -90,7 +90,7 @@ fn fleet_is_restored_with_its_backlogs() {
             let config = run.cluster.config_file(place);
             run.time("restore", |_| quorate(&["restore", text(&file), "--config", text(&config)]));
         }
-        run.restart();
+        run.start_again();
         run.list("retained list", "plant/", topics);
         run.time("resume each", |cluster| {
             visit_sessions(cluster, count, |number, raw, present| {
