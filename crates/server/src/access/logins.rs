@@ -111,3 +111,12 @@ impl Logins {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    /// Only a variable in `.cargo/config.toml` says so, and a new version of the library could ignore it.
+    #[test]
+    fn random_bytes_do_not_depend_on_cpu_jitter() {
+        assert!(aws_lc_rs::try_fips_cpu_jitter_entropy().is_err());
+    }
+}
