@@ -19,8 +19,9 @@ use crate::{dashboard, faults, interface, interop, process, telemetry, test_run,
 const SIMULATION_SEEDS: &str = "1000";
 
 /// The steps that run the simulator, with its arguments. Planted bugs show that the invariants can fail.
+/// The seeds come last: they use every core, and the other steps may have ended by then.
 const SIMULATIONS: [(&str, &[&str]); 3] =
-    [("ledger", &["--ledger"]), ("simulation", &["--seeds", SIMULATION_SEEDS]), ("mutants", &["--prove"])];
+    [("ledger", &["--ledger"]), ("mutants", &["--prove"]), ("simulation", &["--seeds", SIMULATION_SEEDS])];
 
 /// Cargo's arguments before those of the simulator.
 const RUN_SIMULATOR: [&str; 7] =
