@@ -27,6 +27,7 @@ const SCENARIOS: &[&Scenario] = &[
     &front_door::HAPROXY_CHECK,
     &front_door::NGINX_CHECK,
     &http_publish::EXAMPLE,
+    &http_publish::LOAD,
     &machine::BACKLOG,
     &machine::BIND,
     &machine::FILES,

@@ -1,4 +1,4 @@
-//! The example of the page on publishing over HTTP.
+//! The manual's commands for publishing over HTTP.
 
 use std::path::Path;
 
@@ -6,11 +6,14 @@ use quorate_tests::Serve;
 use quorate_tests::access::Administer;
 use quorate_tests::fault::lacking;
 
-use crate::foreign::Shell;
+use crate::foreign::{Shell, quoted};
 use crate::{Scenario, sources};
 
 pub const EXAMPLE: Scenario =
     Scenario { test: "curl_publishes_once_as_the_manual_shows", commands: &["curl --fail-with-body -i -u"] };
+
+pub const LOAD: Scenario =
+    Scenario { test: "apache_bench_publishes_on_connections_that_stay_open", commands: &["ab"] };
 
 #[test]
 fn curl_publishes_once_as_the_manual_shows() {
@@ -35,4 +38,26 @@ fn curl_publishes_once_as_the_manual_shows() {
             printed.lines().filter(|line| !line.is_empty() && !line.starts_with("date:")).collect();
         assert_eq!(printed, shown.lines().collect::<Vec<_>>());
     }
+}
+
+#[test]
+fn apache_bench_publishes_on_connections_that_stay_open() {
+    if lacking("publishing with ApacheBench", &["ab"]) {
+        return;
+    }
+    let mut serve = Serve::new("advice-http-load").unwrap();
+    let address = format!("127.0.0.1:{}", serve.port + 1);
+    serve
+        .start(&format!(
+            "[[listener]]\nbind = \"127.0.0.1:{}\"\n[[listener]]\nkind = \"http\"\nbind = \"{address}\"\n",
+            serve.port
+        ))
+        .unwrap();
+    std::fs::write(serve.dir().join("PAYLOAD_FILE"), "21.5").unwrap();
+    let command =
+        quoted("docs/benchmarks.md", "ab ").replace("127.0.0.1:8080", &address).replace("20000", "200");
+    let report = Shell::new(&LOAD, serve.dir()).run(&command);
+    let figure = |name| report.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
+    let figures = ["Keep-Alive requests:", "Failed requests:", "Non-2xx responses:"].map(figure);
+    assert_eq!(figures, [Some("200"), Some("0"), None], "{report}");
 }
