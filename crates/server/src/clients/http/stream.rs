@@ -1,7 +1,8 @@
 //! The stream under HTTP, which has TCP acknowledge each part of a request before it waits for the next.
 //!
 //! A client with Nagle's algorithm holds its body back until then. See: docs/decisions/0115-quick-acks-for-http.md.
-//! Invariants: a request that comes in one piece costs no extra segment, because hyper does not read again before it has answered.
+//! Invariants: a request that comes in one piece costs no extra segment, as long as the connection has `half_close`. Without that,
+//! hyper reads again before it has answered.
 
 use std::io;
 use std::pin::Pin;
