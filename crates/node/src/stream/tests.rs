@@ -1,5 +1,7 @@
 //! Both ends of a stream against each other, with losses.
 
+use quorate_state::StreamId;
+
 use super::*;
 
 const LEADER: NodeId = NodeId(1);
