@@ -99,7 +99,7 @@ pub struct BenchArgs {
     /// Use wildcard filters that match one topic each
     #[arg(long)]
     pub wildcards: bool,
-    /// Retain a message on each topic and delete it afterwards
+    /// Retain the messages, and delete them afterwards (not for request-response)
     #[arg(long)]
     pub retained: bool,
     /// Number of rounds (subscribe, retained, resume)

@@ -10,9 +10,10 @@ use anyhow::Context;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::measurement::{Bench, Stage};
+use super::measurement::{Bench, Stage, failed};
 use super::plan::Plan;
 use super::publisher::{self, Published};
+use super::retain;
 use super::subscriber::{self, Received, Session};
 use super::summary::Summary;
 use crate::exit::Outcome;
@@ -31,6 +32,7 @@ pub async fn flow(bench: &Arc<Bench>) -> Outcome<Summary> {
     if bench.args.persistent {
         remove_sessions(bench, &plan).await?;
     }
+    delete_retained(bench, &plan).await?;
     Ok(Summary::of_load(&bench.args, &plan, published, received))
 }
 
@@ -53,6 +55,7 @@ pub async fn queue_drain(bench: &Arc<Bench>) -> Outcome<Summary> {
     // The rate of the drain counts from the moment the subscribers came back.
     received.from_ns = drain_from;
     remove_sessions(bench, &plan).await?;
+    delete_retained(bench, &plan).await?;
     Ok(Summary::of_load(&bench.args, &plan, published, received))
 }
 
@@ -133,6 +136,13 @@ async fn remove_sessions(bench: &Arc<Bench>, plan: &Plan) -> Outcome {
     }
     while let Some(removed) = removing.join_next().await {
         removed.context("remove a session")??;
+    }
+    Ok(())
+}
+
+async fn delete_retained(bench: &Bench, plan: &Plan) -> Outcome {
+    for (at, topic) in plan.topics.iter().enumerate().filter(|_| bench.args.retained) {
+        retain::delete(bench, at, topic).await.map_err(|error| failed("delete a retained message", error))?;
     }
     Ok(())
 }

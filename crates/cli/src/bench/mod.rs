@@ -16,6 +16,7 @@ mod plan;
 mod process;
 mod publisher;
 mod request;
+mod retain;
 mod session;
 mod storm;
 mod subscribe;

@@ -208,7 +208,7 @@ impl Publisher {
             self.connection.queue_publish(&PublishParts {
                 dup: false,
                 qos,
-                retain: false,
+                retain: self.bench.args.retained,
                 topic: Some(&self.topic),
                 topic_alias: None,
                 message_expiry_s: None,

@@ -9,23 +9,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::anyhow;
-use bytes::Bytes;
 use quorate_client::{self as client, ClientError, Connection, Inbound};
-use quorate_codec::{Packet, PacketId, QoS, RetainHandling, Subscribe, SubscriptionOptions};
+use quorate_codec::{Packet, PacketId, RetainHandling, Subscribe, SubscriptionOptions};
 use tokio::time::{Instant, timeout};
 
 use super::flags::{BenchArgs, Shape};
 use super::histogram::{latency_histogram, record_duration};
 use super::measurement::{Bench, failed};
-use super::session;
 use super::summary::{Latency, Subscribed, Summary, rate_over};
+use super::{retain, session};
 use crate::exit::Outcome;
 
 /// How long subscriptions may take until the measurement gives up.
 const SUBSCRIBE_WAIT_MAX: Duration = Duration::from_secs(120);
-
-/// Messages to be retained that wait for their acknowledgement.
-const WINDOW: usize = 64;
 
 /// Topics of the shape `retained`, unless `--messages` says it.
 const RETAINED_TOPICS: u32 = 1000;
@@ -88,52 +84,18 @@ async fn once(bench: &Bench, time: u32, retained: u32) -> Result<(Duration, Took
     if retained > 0 {
         let (mut connection, _) = session::open(bench, &format!("p{time}"), 0, false).await?;
         let began = Instant::now();
-        publish(&mut connection, retained, topic, PAYLOAD).await?;
+        retain::publish(&mut connection, retained, topic, PAYLOAD).await?;
         (publisher, stored) = (Some(connection), began.elapsed());
     }
     let (mut connection, _) = session::open(bench, &name, 0, bench.args.persistent).await?;
     let took = all_at_once(&bench.args, &mut connection, &filters(&bench.args, &prefix), retained).await?;
     session::close(connection).await?;
     if let Some(mut connection) = publisher {
-        publish(&mut connection, retained, topic, b"").await?;
+        retain::publish(&mut connection, retained, topic, b"").await?;
         session::close(connection).await?;
     }
     session::remove(bench, &name, 0).await?;
     Ok((stored, took))
-}
-
-/// Publishes a message to be retained for each topic, or deletes it.
-async fn publish(
-    connection: &mut Connection,
-    count: u32,
-    topic: impl Fn(u32) -> String,
-    payload: &'static [u8],
-) -> Result<(), ClientError> {
-    let (mut sent, mut acknowledged) = (0, 0);
-    while acknowledged < count {
-        while sent < count && usize::try_from(sent - acknowledged).unwrap_or(WINDOW) < WINDOW {
-            let name = client::topic_name(&topic(sent)).map_err(|problem| ClientError::Encode { problem })?;
-            let number = u16::try_from(sent % u32::from(u16::MAX)).unwrap_or(0).saturating_add(1);
-            let qos = client::publish_qos(QoS::AtLeastOnce, PacketId::new(number).unwrap_or(PacketId::MIN));
-            let mut publish = client::publish_packet(name, Bytes::from_static(payload), qos);
-            publish.retain = true;
-            connection.queue(&Packet::Publish(publish))?;
-            sent += 1;
-        }
-        connection.exchange(None).await?;
-        while let Some(packet) = connection.next_packet()? {
-            if let Packet::PubAck(answer) = packet {
-                if answer.reason.is_failure() {
-                    return Err(ClientError::Refused {
-                        reason: answer.reason,
-                        text: "a retained message".into(),
-                    });
-                }
-                acknowledged += 1;
-            }
-        }
-    }
-    Ok(())
 }
 
 /// Sends all SUBSCRIBE packets at once, and waits for all answers and for so many retained messages.

@@ -21,6 +21,7 @@ fn shapes_do_the_work_that_they_report_and_clean_up() {
     let cluster = Cluster::start("bench-shapes", 1).unwrap();
     for (arguments, figure, expected) in [
         ("shared --messages 40 --persistent", "/load/delivered", 40),
+        ("queue-drain --messages 40 --retained", "/load/delivered", 40),
         ("light --messages 10 --receive-maximum 1", "/load/delivered", 10),
         ("request-response --messages 9 --publishers 2 --qos 0", "/rounds/count", 9),
         ("request-response --messages 9 --qos 2 --persistent", "/rounds/count", 9),
@@ -37,6 +38,14 @@ fn shapes_do_the_work_that_they_report_and_clean_up() {
     for metric in ["quorate_sessions", "quorate_retained_messages"] {
         wait_for(metric, || (total(&cluster, metric) < 1.0).then_some(())).unwrap();
     }
+}
+
+#[test]
+fn retained_flag_makes_even_qos_0_reach_a_partition() {
+    let cluster = Cluster::start("bench-retained", 1).unwrap();
+    bench(&cluster, "one-to-one --messages 25 --qos 0 --retained");
+    assert_eq!(total(&cluster, "quorate_publishes_durable_total"), 26.0, "the last one deletes");
+    wait_for("the deletion", || (total(&cluster, "quorate_retained_messages") < 1.0).then_some(())).unwrap();
 }
 
 #[test]
