@@ -251,6 +251,12 @@ pub const PROMPT_ASKS_MAX: u8 = 8;
 /// Flushes that a node has out; further SUBSCRIBEs gather for the next. Every pass of every node looks at each.
 pub const FLUSHES_MAX: usize = 32;
 
+/// Arrivals of retained QoS 0 messages at a node's leaders in one tick, from which those of the next tick share their entries.
+pub const UNHURRIED_RETAINS_MIN: usize = 4;
+
+/// Bytes of such messages that one partition sets aside. Far less than a stream may hold, so that they never hold a publisher up.
+pub const SET_ASIDE_BYTES_MAX: usize = 16 * 1024;
+
 /// Filters in one question for retained messages; for more there are further questions.
 pub const RETAINED_FILTERS_MAX: usize = 1024;
 
@@ -469,6 +475,7 @@ const _: () = assert!(VACANT_BEAT.as_millis() <= TICK.as_millis() * QUIET_HEARTB
 const _: () = assert!((VACANT_BEAT.as_millis() + REST_SLACK.as_millis()) * 3 < LEASE.as_millis());
 const _: () = assert!(LEASE_ASK_AGAIN.as_millis() * LEASE_REQUESTS_MAX as u128 > LEASE.as_millis());
 const _: () = assert!(QUIET_HEARTBEAT_TICKS * 4 <= ELECTION_TICKS);
+const _: () = assert!(SET_ASIDE_BYTES_MAX < ENTRY_BYTES_MAX);
 const _: () = assert!(TICK.as_millis() * QUIET_HEARTBEAT_TICKS as u128 == BEAT.as_millis() * 2);
 const _: () = assert!(LEASE_WAIT.as_millis() + TICK.as_millis() < REST_AFTER.as_millis());
 const _: () =

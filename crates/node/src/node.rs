@@ -47,6 +47,7 @@ mod streams;
 mod subscribes;
 mod times;
 mod turn;
+mod unhurried_retains;
 mod wills;
 
 use core::time::Duration;
@@ -214,6 +215,7 @@ pub struct Node {
     /// The other side of those waits.
     flush_questions: FlushQuestions,
     outbox_flushes: OutboxFlushes,
+    unhurried_retains: unhurried_retains::UnhurriedRetains,
     /// Wills being published, and the connections that wait for them.
     wills: Wills,
     /// Wills became due in this pass.
@@ -304,6 +306,7 @@ impl Node {
             flushes: Flushes::default(),
             flush_questions: FlushQuestions::default(),
             outbox_flushes: OutboxFlushes::default(),
+            unhurried_retains: unhurried_retains::UnhurriedRetains::default(),
             wills: Wills::default(),
             wills_due: false,
             deliveries: BTreeMap::new(),
@@ -496,6 +499,7 @@ impl Node {
         self.tick_route_sweep();
         self.tick_lease(heartbeat != Heartbeat::None, beat_period, now);
         self.tick_retained(now);
+        self.tick_unhurried_retains(now);
         self.tick_pulls(now);
         self.tick_bounds(now);
         self.tick_releases();

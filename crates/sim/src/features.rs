@@ -120,6 +120,8 @@ pub struct Features {
     pub lifetimes: bool,
     /// An operator changes the window of every session, again and again.
     pub windows: bool,
+    /// A client retains QoS 0 messages, mostly so fast that leaders set them aside.
+    pub sensor: bool,
     /// Pause between a publisher's messages.
     pub publish_every: Duration,
     /// How long faults happen.
@@ -145,6 +147,9 @@ const LIFETIMES_PERMILLE: u32 = 250;
 
 /// Runs in a thousand in which the window of sessions changes.
 const WINDOWS_PERMILLE: u32 = 150;
+
+/// Of a thousand runs with retained messages, those with a sensor.
+const SENSOR_PERMILLE: u32 = 150;
 
 impl Features {
     /// The world of a seed.
@@ -184,6 +189,7 @@ impl Features {
             stalls: false,
             lifetimes: false,
             windows: false,
+            sensor: false,
             publish_every: random.millis(8, 60),
             fault_time: random.millis(6000, 14_000),
             nights: false,
@@ -202,6 +208,7 @@ impl Features {
         features.stalls = aside.permille(STALLS_PERMILLE) && has_faults;
         features.lifetimes = aside.permille(LIFETIMES_PERMILLE);
         features.windows = aside.permille(WINDOWS_PERMILLE) && has_faults;
+        features.sensor = aside.permille(SENSOR_PERMILLE) && features.retained;
         features
     }
 

@@ -51,6 +51,7 @@ marks! {
     Prefetched, "prefetched", "a node asked for messages beyond the window of a client";
     RouteChecked, "route-checked", "a node asked a partition to check a route that was announced early";
     RetainedFetched, "retained-fetched", "a retained message exceeded a page, and was fetched for a durable session";
+    RetainsSetAside, "retains-set-aside", "an entry had retained messages that were set aside, and later commands of their node";
     Pulled, "pulled", "a node asked again for deliveries that it had no memory for";
     PulledInPieces, "pulled-in-pieces", "a leader sent a later piece of a payload";
     LinkAwaited, "link-awaited", "a node had used half of a send window, and waited for its link to drain";

@@ -159,6 +159,9 @@ pub fn clients(features: &Features, history: &mut History, random: &mut Random) 
     if features.lifetimes {
         lifetimes(&mut plans, features, random);
     }
+    if features.sensor {
+        plans.push(sensor(random));
+    }
     plans.into_iter().map(|plan| add(plan, features, history, random)).collect()
 }
 
@@ -378,6 +381,19 @@ fn retained_writer(number: usize, random: &mut Random) -> Plan {
         delete_permille: 250,
         every: random.millis(60, 250),
         window: 1,
+    });
+    plan
+}
+
+fn sensor(random: &mut Random) -> Plan {
+    let mut plan = idle("sensor".to_owned(), random);
+    plan.publish = Some(PublishPlan {
+        topics: retained_topics(),
+        qos: QoS::AtMostOnce,
+        retain: true,
+        delete_permille: 0,
+        every: random.millis(4, 12),
+        window: usize::MAX,
     });
     plan
 }

@@ -323,6 +323,16 @@ fn framed<'a, M>(
 }
 
 impl Command {
+    /// Whether an encoded command only retains a QoS 0 message.
+    #[must_use]
+    pub fn only_retains_qos_0(command: &Bytes) -> bool {
+        command.starts_with(&[tag::PUBLISH, PUBLISH_STORE_RETAINED])
+            && matches!(
+                CommandView::read(Reader::new(command)),
+                Ok(CommandView::Publish { message, .. }) if message.qos == QoS::AtMostOnce
+            )
+    }
+
     /// Writes the command; its length is not written.
     pub fn encode(&self, out: &mut BytesMut) {
         match self {

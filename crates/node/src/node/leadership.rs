@@ -129,6 +129,7 @@ impl Node {
     /// Operator: this node is about to stop. Leadership goes away, and stays away.
     pub(super) fn leave(&mut self) {
         self.leaving = true;
+        self.hurry_retains();
         self.hand_over_all();
     }
 
@@ -187,6 +188,8 @@ impl Node {
             && let Some(group) = self.groups.get_mut(&id)
         {
             group.ask_successor(successor);
+            // The successor would get them again from each sender, in no common order.
+            self.hurry_retains();
         }
     }
 

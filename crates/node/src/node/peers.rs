@@ -67,6 +67,7 @@ impl Node {
             }
             PeerMessage::RetainedBound { query, index } => self.retained_bound(query, index),
             PeerMessage::RetainedFlush { query, routes, groups, precedes_read } => {
+                self.hurry_retains();
                 self.flush_questions.asked((from, query), routes, groups, precedes_read, now);
             }
             PeerMessage::OutboxFlush { group, to, query } => {

@@ -164,7 +164,7 @@ impl Node {
         live.map(|(record, _)| record.id).chain([self.id]).collect()
     }
 
-    fn peers_flush(&self) -> bool {
+    pub(super) fn peers_flush(&self) -> bool {
         self.control().is_some_and(|control| control.level() >= RETAINED_FLUSH_LEVEL)
     }
 }

@@ -299,12 +299,19 @@ impl Node {
     pub(super) fn stream_append(&mut self, from: NodeId, id: GroupId, stream: StreamId, piece: Piece) {
         let leader = self.groups.get(&id).and_then(Group::leader).filter(|leader| *leader != self.id);
         let is_open = is_own(id, stream) || self.writes(id);
+        let is_unhurried = self.is_unhurried(stream, &piece);
         let taken = self.groups.get_mut(&id).filter(|_| is_open).and_then(Group::leading_and_machine);
         let reject = match taken {
             None => Some((StreamSeq(0), leader)),
             Some((leading, machine)) => {
+                let can_wait = is_unhurried && !leading.intake.is_due();
                 match leading.intake.offer(stream, piece, machine.stream_applied(stream), from) {
-                    Offer::Taken => None,
+                    Offer::Taken => {
+                        if can_wait {
+                            leading.intake.set_aside();
+                        }
+                        None
+                    }
                     Offer::Known => {
                         self.tell_applied(id);
                         None

@@ -54,6 +54,7 @@ mod summary_routes;
 mod takeover;
 mod times;
 mod transfer;
+mod unhurried_retains;
 mod wills;
 
 /// A log in memory, written when the node asks for it, and how many bodies were read from it.

@@ -1,8 +1,9 @@
 //! The leader's end of the streams into a group.
 //!
 //! Owns: the commands until they are proposed, and what each sender has been told. Does not: propose.
-//! Invariants: a command is taken only right after its predecessor.
-//! See: docs/decisions/0007-streams-and-outbox.md.
+//! Invariants: a command is taken only right after its predecessor. Commands that are set aside keep their order of arrival, also
+//! across streams, and precede all later ones.
+//! Limits: `SET_ASIDE_BYTES_MAX`. See: docs/decisions/0007-streams-and-outbox.md.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -10,6 +11,10 @@ use bytes::Bytes;
 use quorate_state::{NodeId, StreamId, StreamSeq};
 
 use super::Piece;
+use crate::limits::SET_ASIDE_BYTES_MAX;
+
+/// Consecutive commands for an entry: stream, first sequence, confirmed position and commands.
+type Segment = (StreamId, StreamSeq, StreamSeq, Vec<Bytes>);
 
 /// One stream as the leader of a group sees it.
 #[derive(Debug)]
@@ -57,9 +62,19 @@ pub enum Offer {
 #[derive(Debug, Default)]
 pub struct Intake {
     streams: BTreeMap<StreamId, IntakeStream>,
+    /// Of the commands in the streams' queues.
     bytes: usize,
     /// The stream that was served last.
     last_taken: Option<StreamId>,
+    aside: Aside,
+}
+
+/// Commands that need no entry of their own.
+#[derive(Debug, Default)]
+struct Aside {
+    segments: Vec<Segment>,
+    bytes: usize,
+    is_due: bool,
 }
 
 impl Intake {
@@ -93,15 +108,41 @@ impl Intake {
         taken
     }
 
+    /// Lets the queued commands wait for the next entry, or for [`Intake::hurry`], if there is room for them.
+    pub fn set_aside(&mut self) {
+        if self.aside.bytes + self.bytes > SET_ASIDE_BYTES_MAX {
+            return;
+        }
+        self.aside.bytes += self.bytes;
+        for (stream, first, confirmed, commands) in self.take_queued(0, usize::MAX, |_| true) {
+            match self.aside.segments.last_mut() {
+                Some(last) if last.0 == stream => {
+                    last.2 = confirmed;
+                    last.3.extend(commands);
+                }
+                _ => self.aside.segments.push((stream, first, confirmed, commands)),
+            }
+        }
+    }
+
+    /// Makes the commands that are set aside worth an entry.
+    pub fn hurry(&mut self) {
+        self.aside.is_due = !self.aside.segments.is_empty();
+    }
+
     /// Forgets all other streams, with their commands.
     pub fn retain(&mut self, stays: impl Fn(StreamId) -> bool) {
         self.streams.retain(|stream, _| stays(*stream));
         self.bytes = self.streams.values().flat_map(|entry| &entry.queue).map(Bytes::len).sum();
+        self.aside.segments.retain(|(stream, ..)| stays(*stream));
+        self.aside.bytes =
+            self.aside.segments.iter().flat_map(|(.., commands)| commands).map(Bytes::len).sum();
+        self.aside.is_due &= self.aside.bytes > 0;
     }
 
-    /// Whether there is something to propose.
-    pub fn is_empty(&self) -> bool {
-        self.bytes == 0
+    /// Whether something is worth an entry.
+    pub fn is_due(&self) -> bool {
+        self.bytes > 0 || self.aside.is_due
     }
 
     /// Bytes of the largest command that is next in its stream.
@@ -110,21 +151,30 @@ impl Intake {
         next.map(Bytes::len).max().unwrap_or(0)
     }
 
-    /// Takes commands out for one entry: a share of each stream, together at most `bytes_max`, or one command that is
-    /// larger. Begins after the stream that came last the time before, so that each has its turn. Gives stream, first
-    /// sequence, confirmed position and commands. `admits` sees each command that fits, and can end the entry before it.
+    /// Takes commands out for one entry: those that are set aside, and a share of each stream. Together they have at most `bytes_max`,
+    /// or are one command that is larger. `admits` sees each queued command that fits, and can end the entry before it.
     pub fn take(
         &mut self,
         bytes_max: usize,
+        admits: impl FnMut(&Bytes) -> bool,
+    ) -> impl Iterator<Item = Segment> {
+        let Aside { segments, bytes, .. } = std::mem::take(&mut self.aside);
+        segments.into_iter().chain(self.take_queued(bytes, bytes_max, admits))
+    }
+
+    /// For an entry that has `taken` bytes already. Begins after the stream that came last the time before, so that each has its turn.
+    fn take_queued(
+        &mut self,
+        mut taken: usize,
+        bytes_max: usize,
         mut admits: impl FnMut(&Bytes) -> bool,
-    ) -> Vec<(StreamId, StreamSeq, StreamSeq, Vec<Bytes>)> {
+    ) -> Vec<Segment> {
         let waiting = self.streams.iter().filter(|(_, entry)| !entry.queue.is_empty());
         let mut order: Vec<StreamId> = waiting.map(|(stream, _)| *stream).collect();
         let begin = self.last_taken.map_or(0, |last| order.partition_point(|stream| *stream <= last));
         let begin = if begin < order.len() { begin } else { 0 };
         order.rotate_left(begin);
         let share = (bytes_max / order.len().max(1)).max(1);
-        let mut taken = 0;
         let mut segments = Vec::with_capacity(order.len());
         for stream in order {
             let Some(entry) = self.streams.get_mut(&stream) else { continue };

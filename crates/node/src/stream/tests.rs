@@ -75,7 +75,7 @@ fn offer_gap_is_refused_with_the_sequence_expected() {
     let mut intake = Intake::default();
     let piece = Piece { first: StreamSeq(5), confirmed: StreamSeq(0), commands: vec![command(5)] };
     assert_eq!(intake.offer(stream(), piece, StreamSeq(3), LEADER), Offer::Gap(StreamSeq(4)));
-    assert!(intake.is_empty());
+    assert!(!intake.is_due());
 }
 
 #[test]
@@ -84,7 +84,7 @@ fn offer_overlap_takes_only_what_is_new() {
     let mut sender = pushed(4);
     let piece = sender.next_piece(LEADER, NOW).unwrap();
     assert_eq!(intake.offer(stream(), piece, StreamSeq(2), LEADER), Offer::Taken);
-    let taken = intake.take(1 << 20, |_| true);
+    let taken: Vec<_> = intake.take(1 << 20, |_| true).collect();
     assert_eq!(taken, [(stream(), StreamSeq(3), StreamSeq(0), vec![command(3), command(4)])]);
     sender.rewind();
     let again = sender.next_piece(LEADER, NOW).unwrap();
@@ -131,7 +131,7 @@ fn take_shares_an_entry_between_streams() {
     let group = StreamId::Group(quorate_state::GroupId(3));
     intake.offer(stream(), pushed(100).next_piece(LEADER, NOW).unwrap(), StreamSeq(0), LEADER);
     intake.offer(group, pushed(100).next_piece(LEADER, NOW).unwrap(), StreamSeq(0), LEADER);
-    let taken = intake.take(160, |_| true);
+    let taken: Vec<_> = intake.take(160, |_| true).collect();
     assert_eq!(taken.iter().map(|segment| segment.3.len()).collect::<Vec<_>>(), [10, 10]);
 }
 
@@ -150,14 +150,62 @@ fn take_keeps_to_the_size_of_an_entry_and_gives_each_stream_its_turn() {
         intake.offer(*stream, large(), StreamSeq(0), LEADER);
     }
     let mut served = Vec::new();
-    while !intake.is_empty() {
-        let taken = intake.take(200, |_| true);
+    while intake.is_due() {
+        let taken: Vec<_> = intake.take(200, |_| true).collect();
         assert!(taken.iter().map(|segment| segment.3.len()).sum::<usize>() <= 2);
         served.extend(taken.iter().map(|segment| segment.0));
     }
     assert_eq!(served, [&streams[..], &streams[..]].concat());
     intake.offer(stream(), large(), StreamSeq(0), LEADER);
-    assert_eq!(intake.take(10, |_| true)[0].3.len(), 1, "one that is larger goes alone");
+    assert_eq!(intake.take(10, |_| true).next().unwrap().3.len(), 1, "one that is larger goes alone");
+}
+
+/// Offers one command of so many bytes.
+fn offer_one(intake: &mut Intake, stream: StreamId, seq: u64, bytes: usize) {
+    let (first, confirmed, commands) = (StreamSeq(seq), StreamSeq(0), vec![vec![0; bytes].into()]);
+    assert_eq!(intake.offer(stream, Piece { first, confirmed, commands }, confirmed, LEADER), Offer::Taken);
+}
+
+/// The next entry's segments, each with its first sequence and the number of its commands.
+fn next_entry(intake: &mut Intake, bytes_max: usize) -> Vec<(StreamId, u64, usize)> {
+    intake
+        .take(bytes_max, |_| true)
+        .map(|(stream, first, _, commands)| (stream, first.0, commands.len()))
+        .collect()
+}
+
+#[test]
+fn commands_that_are_set_aside_keep_their_order_of_arrival_and_precede_later_ones() {
+    let (mut intake, one, other) = (Intake::default(), stream(), StreamId::Group(quorate_state::GroupId(3)));
+    for (stream, seq) in [(other, 1), (one, 1), (one, 2), (other, 2)] {
+        offer_one(&mut intake, stream, seq, 10);
+        intake.set_aside();
+        assert!(!intake.is_due());
+    }
+    offer_one(&mut intake, one, 3, 10);
+    offer_one(&mut intake, one, 4, 10);
+    assert_eq!(next_entry(&mut intake, 50), [(other, 1, 1), (one, 1, 2), (other, 2, 1), (one, 3, 1)]);
+    assert_eq!(next_entry(&mut intake, 50), [(one, 4, 1)]);
+}
+
+#[test]
+fn commands_that_are_set_aside_become_due_when_hurried_or_too_large_and_end_with_their_stream() {
+    let mut intake = Intake::default();
+    let mut offer_aside = |seq, bytes| {
+        offer_one(&mut intake, stream(), seq, bytes);
+        intake.set_aside();
+        intake.is_due()
+    };
+    assert_eq!([offer_aside(1, crate::limits::SET_ASIDE_BYTES_MAX), offer_aside(2, 1)], [false, true]);
+    assert_eq!(next_entry(&mut intake, usize::MAX), [(stream(), 1, 1), (stream(), 2, 1)]);
+    intake.hurry();
+    assert!(!intake.is_due(), "nothing is left");
+    offer_one(&mut intake, stream(), 3, 1);
+    intake.set_aside();
+    intake.hurry();
+    assert!(intake.is_due());
+    intake.retain(|_| false);
+    assert_eq!((intake.is_due(), next_entry(&mut intake, usize::MAX)), (false, Vec::new()));
 }
 
 #[test]

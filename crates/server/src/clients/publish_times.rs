@@ -1,6 +1,6 @@
 //! How long the publishes of one connection take, until all their partitions have applied them.
 //!
-//! Owns: when each publish began that waits for partitions. Does not: know what is published, or acknowledge.
+//! Owns: when each publish began that waits for partitions. Does not: acknowledge, or time QoS 0.
 //! Invariants: numbers grow; each publish is told once, when its last partition has answered.
 //! Limits: as many as the client may have unacknowledged; beyond PUBLISHES_TIMED_MAX no more are timed.
 
@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use quorate_codec::ThinDeque;
 use quorate_node::edge::{ClientRequest, PublishNumber};
+use quorate_state::Command;
 
 use crate::limits::PUBLISHES_TIMED_MAX;
 
@@ -27,6 +28,12 @@ impl PublishTimes {
     pub fn begin(&mut self, requests: &[ClientRequest], now: Duration) {
         for request in requests {
             let (number, outstanding) = match request {
+                // Its leader may set it aside, which must not pass for a slow commit.
+                ClientRequest::Publish { targets, retain: Some(_), .. }
+                    if targets.iter().all(|(_, command)| Command::only_retains_qos_0(command)) =>
+                {
+                    continue;
+                }
                 ClientRequest::Publish { number, targets, .. } => (*number, targets.len()),
                 ClientRequest::PublishOnce { number, .. }
                 | ClientRequest::PublishIdentified { number, .. } => (*number, 1),

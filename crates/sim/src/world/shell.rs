@@ -16,7 +16,7 @@ use quorate_node::edge::{ClientEvent, ClientRequest};
 use quorate_node::peer::{PeerMessage, Source};
 use quorate_node::routing::HAND_OVERS;
 use quorate_node::{Action, Event as NodeEvent};
-use quorate_state::{BackupId, Changes, Command, ConnId, GroupId, Incarnation, LogIndex, NodeId};
+use quorate_state::{BackupId, Batch, Changes, Command, ConnId, GroupId, Incarnation, LogIndex, NodeId};
 use quorate_storage::carry::CarryError;
 use quorate_storage::checkpoint::memory::MemoryCheckpoints;
 use quorate_storage::snapshot::{Chunk, Content};
@@ -446,6 +446,9 @@ impl World {
             // A joint configuration is left by an entry that says nothing more.
             if *entry_type == RAFT_CONF_CHANGE && data.is_empty() {
                 self.history.marks.hit(Mark::JointConsensus);
+            }
+            if self.features.sensor && repeats_a_stream(data) {
+                self.history.marks.hit(Mark::RetainsSetAside);
             }
             if process.reader.last_index(group.0) >= index.0 {
                 self.history.marks.hit(Mark::LogReplaced);
@@ -936,4 +939,10 @@ fn record_of(record: LogRecord) -> Record {
         }
         LogRecord::ClockOrigin { group, origin } => Record::ClockOrigin { group: group.0, unix_ms: origin.0 },
     }
+}
+
+/// Whether an entry has several segments of one stream.
+fn repeats_a_stream(data: &Bytes) -> bool {
+    let segments = Batch::decode(data).map(|batch| batch.segments).unwrap_or_default();
+    segments.iter().map(|segment| segment.stream).collect::<BTreeSet<_>>().len() < segments.len()
 }

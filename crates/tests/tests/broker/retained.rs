@@ -95,6 +95,37 @@ fn subscriber_gets_a_retained_message_that_is_not_stored_yet() {
     }
 }
 
+/// So many come in a tick that their leader sets them aside.
+#[test]
+fn last_of_many_retained_qos_0_messages_reaches_a_new_subscriber_and_outlasts_a_stop() {
+    const TOPIC: &str = "meter/power";
+    for nodes in [1, 3] {
+        let mut cluster = Cluster::start(&format!("retained-qos-0-{nodes}"), nodes).unwrap();
+        let report = |cluster: &Cluster, values: std::ops::RangeInclusive<u8>| {
+            let mut meter = connect(cluster, 0, &Connect::transient("meter"));
+            meter.subscribe(TOPIC).unwrap();
+            for value in values {
+                std::thread::sleep(std::time::Duration::from_millis(2));
+                meter.send(&publish_bytes(TOPIC, &[value], true, None)).unwrap();
+                while meter.receive().unwrap().payload != [value] {}
+            }
+        };
+        let stored = |cluster: &Cluster| {
+            let mut reader = connect(cluster, nodes - 1, &Connect::transient("reader"));
+            reader.subscribe(TOPIC).unwrap();
+            reader.receive().unwrap().payload
+        };
+        report(&cluster, 1..=80);
+        assert_eq!(stored(&cluster), [80]);
+        let timed: f64 = cluster.metric(0, "quorate_publish_seconds_count").unwrap().values().sum();
+        assert_eq!(timed, 0.0, "their wait would look like slow commits");
+        report(&cluster, 81..=160);
+        cluster.stop(0).unwrap();
+        cluster.restart(0).and_then(|()| cluster.wait_ready(0)).unwrap();
+        assert_eq!(stored(&cluster), [160]);
+    }
+}
+
 #[test]
 fn stored_value_does_not_overtake_earlier_values_of_its_publisher() {
     const LAST: u8 = 6;

@@ -32,7 +32,7 @@ impl Group {
 
     /// Whether there is something for an entry.
     pub fn has_proposals(&self, now: Duration) -> bool {
-        self.leading.as_ref().is_some_and(|leading| !leading.intake.is_empty()) || self.is_due(now)
+        self.leading.as_ref().is_some_and(|leading| leading.intake.is_due()) || self.is_due(now)
     }
 
     /// Whether replicated time has come to something that is to happen, and no entry that is underway brings it there.
@@ -57,7 +57,7 @@ impl Group {
         }
         let (stamp, due) = (self.stamp(now), self.is_due(now));
         let Some(leading) = self.leading.as_mut() else { return Err(leader_commands) };
-        if leading.intake.is_empty() && leader_commands.is_empty() && !due {
+        if !leading.intake.is_due() && leader_commands.is_empty() && !due {
             return Ok(());
         }
         // Raft would refuse a large command beside others, and its sender would have to send it again. It has its turn when they are
