@@ -21,8 +21,11 @@ pub const SMALL_PACKET_BYTES_MAX: u32 = 15 * 1024 * 1024;
 /// Bytes that a node writes at once on a connection of its own to a peer: so much must leave within `PEER_IDLE_MAX`.
 pub const PEER_WRITE_BYTES: usize = 256 * 1024;
 
-/// Bytes that the worker writes to a link by itself: one record of TLS, which takes less time than waking another thread.
+/// Bytes that a sender writes to a link by itself: one record of TLS, which takes less time than waking another thread.
 pub const PEER_WRITE_AT_ONCE_BYTES_MAX: usize = 16 * 1024;
+
+/// A sender writes to a routing link only after so long a pause. Messages that come faster share the writes of the link's task.
+pub const PEER_WRITE_AT_ONCE_PAUSE: Duration = Duration::from_micros(200);
 
 /// Bytes of a Hello frame: names and a member list.
 pub const HELLO_BYTES_MAX: usize = 64 * 1024;

@@ -448,7 +448,7 @@ impl Links {
     ) -> usize {
         self.peers.read().get(&to).map_or(0, |peer| {
             let queued = all.into_iter().map(|encode| usize::from(peer.routing.push(urgency, encode))).sum();
-            peer.routing.wake_writer();
+            peer.routing.send_soon(Instant::now());
             queued
         })
     }

@@ -2,7 +2,7 @@
 //!
 //! Owns: what waits for the socket. Does not: make connections, or read them.
 //! Invariants: frames leave whole and in order, urgent ones first; what was queued for a raft connection never leaves on the next one;
-//! no caller but the link's own task waits for the socket. Limits: `PEER_WRITE_BYTES`, `PEER_WRITE_AT_ONCE_BYTES_MAX`.
+//! no caller but the link's own task waits for the socket. Limits: `PEER_WRITE_BYTES`, `PEER_WRITE_AT_ONCE_BYTES_MAX`, `PEER_WRITE_AT_ONCE_PAUSE`.
 
 use std::collections::VecDeque;
 use std::io;
@@ -21,7 +21,8 @@ use tokio_rustls::TlsStream;
 use super::frame_queue::FrameQueue;
 use super::socket::PeerSocket;
 use crate::limits::{
-    PEER_DRAINED_BYTES, PEER_KEEP_ALIVE, PEER_UNHURRIED_WAIT, PEER_WRITE_AT_ONCE_BYTES_MAX, PEER_WRITE_BYTES,
+    PEER_DRAINED_BYTES, PEER_KEEP_ALIVE, PEER_UNHURRIED_WAIT, PEER_WRITE_AT_ONCE_BYTES_MAX,
+    PEER_WRITE_AT_ONCE_PAUSE, PEER_WRITE_BYTES,
 };
 use crate::net::frame::FrameKind;
 use crate::net::hello::LinkKind;
@@ -62,6 +63,8 @@ pub(super) struct Outgoing {
     full: bool,
     /// When the queue must leave, if all in it is unhurried.
     waits_until: Option<Instant>,
+    /// When [`Lane::send_soon`] was last called.
+    sent_at: Option<Instant>,
     /// See [`Lane::when_drained`].
     on_drained: Option<Box<dyn FnOnce() + Send>>,
 }
@@ -216,9 +219,22 @@ impl Lane {
         outgoing.tell_if_drained();
     }
 
+    #[cfg(test)]
+    pub(super) fn is_empty(&self) -> bool {
+        self.outgoing.lock().bytes.is_empty()
+    }
+
     /// Has the link's task write what is queued.
-    pub(super) fn wake_writer(&self) {
+    fn wake_writer(&self) {
         self.ready.notify_one();
+    }
+
+    /// Sends what is queued, for many callers that have no common turn. After a pause, this is [`Lane::flush`].
+    pub(super) fn send_soon(&self, now: Instant) {
+        let before = self.outgoing.lock().sent_at.replace(now);
+        if before.is_some_and(|before| now < before + PEER_WRITE_AT_ONCE_PAUSE) || self.flush(now).is_some() {
+            self.wake_writer();
+        }
     }
 
     /// Sends what is queued. A little is written by the caller, as far as the socket takes it: waking the task costs more than that.

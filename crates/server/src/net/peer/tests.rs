@@ -8,7 +8,7 @@ use rustls::pki_types::PrivateKeyDer;
 use tokio::sync::mpsc;
 
 use super::*;
-use crate::limits::PEER_OUTGOING_BYTES_MAX;
+use crate::limits::{PEER_OUTGOING_BYTES_MAX, PEER_WRITE_AT_ONCE_PAUSE};
 use crate::net::hello::Member;
 use crate::testing::Authority;
 
@@ -237,6 +237,46 @@ async fn link_goes_on_where_a_full_socket_has_stopped_its_caller() {
     for number in 0..3000 {
         assert_eq!(b.next().await, Seen::Message(a.id, LinkKind::Raft, numbered(number)));
     }
+}
+
+/// The test has the runtime's only thread, so the link's task cannot write.
+#[tokio::test]
+async fn direct_message_is_written_by_its_sender_only_after_a_pause() {
+    let (a, mut b) = pair().await;
+    let arrived = |text: &[u8]| Seen::Message(a.id, LinkKind::Routing, text.to_vec());
+    assert!(a.links.forward(b.id, message(b"first")));
+    assert_eq!(b.next().await, arrived(b"first"));
+    let peer = a.links.peers.read()[&b.id].clone();
+    let begin = Instant::now() + PEER_WRITE_AT_ONCE_PAUSE;
+    for (after, is_written) in [(PEER_WRITE_AT_ONCE_PAUSE, true), (PEER_WRITE_AT_ONCE_PAUSE * 3 / 2, false)] {
+        assert!(peer.routing.push(Urgency::Plain, message(b"next")));
+        peer.routing.send_soon(begin + after);
+        assert_eq!(peer.routing.is_empty(), is_written);
+        assert_eq!(b.next().await, arrived(b"next"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn direct_messages_of_several_threads_arrive_in_order_whoever_writes_them() {
+    const MESSAGES: u8 = 250;
+    let (a, mut b) = pair().await;
+    let senders = [0, 1, 2].map(|sender| {
+        let (links, to) = (a.links.clone(), b.id);
+        std::thread::spawn(move || {
+            for number in 0..MESSAGES {
+                assert!(links.forward(to, message(&[sender, number])));
+                std::thread::sleep(PEER_WRITE_AT_ONCE_PAUSE * u32::from(number % 8));
+            }
+        })
+    });
+    let mut next = [0; 3];
+    while next != [MESSAGES; 3] {
+        let Seen::Message(_, LinkKind::Routing, bytes) = b.next().await else { panic!("the link broke") };
+        let expected = &mut next[usize::from(bytes[0])];
+        assert_eq!(bytes[1], *expected);
+        *expected += 1;
+    }
+    senders.into_iter().for_each(|sender| sender.join().unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
