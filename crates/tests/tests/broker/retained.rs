@@ -101,13 +101,12 @@ fn last_of_many_retained_qos_0_messages_reaches_a_new_subscriber_and_outlasts_a_
     const TOPIC: &str = "meter/power";
     for nodes in [1, 3] {
         let mut cluster = Cluster::start(&format!("retained-qos-0-{nodes}"), nodes).unwrap();
-        let report = |cluster: &Cluster, values: std::ops::RangeInclusive<u8>| {
+        let report = |cluster: &Cluster, values: std::ops::RangeInclusive<u16>| {
             let mut meter = connect(cluster, 0, &Connect::transient("meter"));
             meter.subscribe(TOPIC).unwrap();
-            for value in values {
-                std::thread::sleep(std::time::Duration::from_millis(2));
-                meter.send(&publish_bytes(TOPIC, &[value], true, None)).unwrap();
-                while meter.receive().unwrap().payload != [value] {}
+            for value in values.map(u16::to_be_bytes) {
+                meter.send(&publish_bytes(TOPIC, &value, true, None)).unwrap();
+                while meter.receive().unwrap().payload != value {}
             }
         };
         let stored = |cluster: &Cluster| {
@@ -115,14 +114,14 @@ fn last_of_many_retained_qos_0_messages_reaches_a_new_subscriber_and_outlasts_a_
             reader.subscribe(TOPIC).unwrap();
             reader.receive().unwrap().payload
         };
-        report(&cluster, 1..=80);
-        assert_eq!(stored(&cluster), [80]);
+        report(&cluster, 1..=1000);
+        assert_eq!(stored(&cluster), 1000_u16.to_be_bytes());
         let timed: f64 = cluster.metric(0, "quorate_publish_seconds_count").unwrap().values().sum();
         assert_eq!(timed, 0.0, "their wait would look like slow commits");
-        report(&cluster, 81..=160);
+        report(&cluster, 1001..=2000);
         cluster.stop(0).unwrap();
         cluster.restart(0).and_then(|()| cluster.wait_ready(0)).unwrap();
-        assert_eq!(stored(&cluster), [160]);
+        assert_eq!(stored(&cluster), 2000_u16.to_be_bytes());
     }
 }
 

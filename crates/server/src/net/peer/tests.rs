@@ -260,12 +260,15 @@ async fn direct_message_is_written_by_its_sender_only_after_a_pause() {
 async fn direct_messages_of_several_threads_arrive_in_order_whoever_writes_them() {
     const MESSAGES: u8 = 250;
     let (a, mut b) = pair().await;
+    assert!(a.links.forward(b.id, message(b"first")));
+    assert_eq!(b.next().await, Seen::Message(a.id, LinkKind::Routing, b"first".to_vec()));
     let senders = [0, 1, 2].map(|sender| {
-        let (links, to) = (a.links.clone(), b.id);
+        let (peer, begin) = (a.links.peers.read()[&b.id].clone(), Instant::now());
         std::thread::spawn(move || {
             for number in 0..MESSAGES {
-                assert!(links.forward(to, message(&[sender, number])));
-                std::thread::sleep(PEER_WRITE_AT_ONCE_PAUSE * u32::from(number % 8));
+                assert!(peer.routing.push(Urgency::Plain, message(&[sender, number])));
+                // Every other one follows a pause.
+                peer.routing.send_soon(begin + PEER_WRITE_AT_ONCE_PAUSE * u32::from(number / 2));
             }
         })
     });
