@@ -15,6 +15,7 @@ use quorate_api::ClusterState;
 
 use crate::binary::binary;
 use crate::fault::MemoryLimit;
+use crate::raw::{Connect, Raw};
 use crate::{access, http, wait_for};
 
 /// One node as `dev` reports it.
@@ -181,6 +182,15 @@ impl Cluster {
                 members.iter().map(|node| leaders.values().filter(|leader| **leader == node.id).count());
             (led.clone().max()? <= led.min()? + 1).then_some(())
         })
+    }
+
+    /// As [`Raw::connect`], but tries again: a starved node may lose its lease for a moment, and closes its listeners until it has a new one.
+    ///
+    /// # Errors
+    /// The last one, when no attempt succeeds in time.
+    pub fn connect(&self, place: usize, connect: &Connect) -> Result<(Raw, bool)> {
+        let attempt = || Raw::connect(self.node(place).mqtt_port, connect);
+        wait_for("a CONNACK", || attempt().ok()).or_else(|_| attempt())
     }
 
     /// The node at a place.

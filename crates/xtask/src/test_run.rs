@@ -16,7 +16,8 @@ const PANIC_LINES_MAX: usize = 12;
 const OUTPUT_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Tests that run at once, beyond one for each core. A test of real processes waits for two thirds of its time.
-const EXTRA_THREADS: usize = 2;
+/// With more, the nodes of one test can starve those of another until their leases end.
+const EXTRA_THREADS: usize = 1;
 
 /// Runs all tests against the debug build of the program.
 pub fn workspace(root: &Path) -> Result<()> {

@@ -11,7 +11,7 @@ const PAUSES: &str = "quorate_client_pauses_total";
 const LINK_WAITS: &str = "quorate_client_link_waits_total";
 
 fn connect(cluster: &Cluster, place: usize, client_id: &str) -> Raw {
-    Raw::connect(cluster.node(place).mqtt_port, &Connect::transient(client_id)).unwrap().0
+    cluster.connect(place, &Connect::transient(client_id)).unwrap().0
 }
 
 /// Of the publisher's node, and of the series whose labels contain `labels`.

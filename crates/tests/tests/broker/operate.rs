@@ -35,7 +35,7 @@ fn fails(cluster: &Cluster, node: usize, method: &str, path: &str) -> (u16, Stri
 }
 
 fn connect(cluster: &Cluster, node: usize, connect: &Connect) -> (Raw, bool) {
-    Raw::connect(cluster.node(node).mqtt_port, connect).unwrap()
+    cluster.connect(node, connect).unwrap()
 }
 
 /// A durable session with a subscription and no connection, with messages queued for it.

@@ -29,9 +29,7 @@ fn receive(raw: &mut Raw, mut subacks: usize, mut messages: usize) -> Vec<Packet
 }
 
 fn connect(cluster: &Cluster, node: usize, connect: &Connect) -> Raw {
-    // A starved node may lose its lease for a moment, and closes its listeners until it has a new one.
-    let port = cluster.node(node % cluster.nodes.len()).mqtt_port;
-    wait_for("a CONNACK", || Raw::connect(port, connect).ok()).unwrap().0
+    cluster.connect(node % cluster.nodes.len(), connect).unwrap().0
 }
 
 #[test]
