@@ -39,7 +39,7 @@ const PROVE_SEEDS: u64 = 2000;
 
 /// Known seeds for mutants that are hard to detect. A proof tries them before it searches, so a stale one only costs time.
 const LIKELY_SEEDS: [(&str, u64); 3] =
-    [("old-lease-trusted", 855), ("subscribe-unmarked", 1305), ("retained-unflushed", 100)];
+    [("old-lease-trusted", 855), ("subscribe-unmarked", 1305), ("retained-unflushed", 128)];
 
 #[derive(Default)]
 struct Arguments {
