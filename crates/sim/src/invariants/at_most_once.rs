@@ -2,7 +2,7 @@
 //!
 //! Source: contract D8; MQTT 5, 4.3.1. The model clients have no subscription identifiers, so overlapping subscriptions make
 //! one copy. A member of a share group may have one copy more: its own subscriptions and the group's are different ones.
-//! So are those of a client that replaces its durable session, which wait for no marks.
+//! A client that replaces its durable session has new subscriptions on each connection, and each may get a copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 
