@@ -21,6 +21,7 @@ pub struct Write {
     /// When it was known to have happened.
     known: Option<Duration>,
     pub empty: bool,
+    pub qos: u8,
 }
 
 pub fn check(history: &History) -> Result<(), Broken> {
@@ -88,8 +89,8 @@ pub fn writes(history: &History) -> BTreeMap<MessageId, Write> {
 
 fn note_write(writes: &mut BTreeMap<MessageId, Write>, entry: &Entry) {
     match entry.event {
-        Event::PublishSent { id, topic, retain: true, empty, .. } => {
-            writes.insert(id, Write { topic, began: entry.at, acked: None, known: None, empty });
+        Event::PublishSent { id, topic, retain: true, empty, qos, .. } => {
+            writes.insert(id, Write { topic, began: entry.at, acked: None, known: None, empty, qos });
         }
         Event::PublishAcked { id, ok: true, .. } => {
             if let Some(write) = writes.get_mut(&id) {

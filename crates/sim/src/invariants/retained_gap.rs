@@ -2,6 +2,7 @@
 //!
 //! Source: docs/decisions/0082-retained-messages-are-flushed.md. A subscriber that was given a retained value gets every later one, even
 //! if that was published before its SUBACK, and gets none of them first. No earlier one follows it (D15). As D10, this is checked for transient sessions in runs without faults.
+//! One exception: a retained value that has followed older live ones may wait for the window like them, and QoS 0 then passes it.
 //! A session that each connection replaces has missed a value if it gets the next one, or stays to the end.
 
 use core::time::Duration;
@@ -61,9 +62,17 @@ pub fn check(history: &History) -> Result<(), Broken> {
                 writes.iter().filter(|(next, _)| next.publisher == id.publisher && next.seq > id.seq);
             !has_deadline && successors.any(|(next, write)| write.topic == value.topic && is_later(next))
         };
+        let is_earlier = |id: &MessageId| got.get(&(read.conn, Some(*id))).is_some_and(|last| *last < at);
+        let follows_older = || {
+            writes.iter().any(|(id, write)| write.topic == value.topic && !is_newer(write) && is_earlier(id))
+        };
+        let may_pass = |write: &Write| write.qos == 0 && read.qos > 0 && follows_older();
         let missed = writes.iter().find(|(id, write)| {
             let is_due = || !write.empty && write.acked.is_some_and(|acked| stays(acked) || is_skipped(id));
-            is_newer(write) && got.get(&(read.conn, Some(**id))).map_or_else(is_due, |last| *last < at)
+            is_newer(write)
+                && got
+                    .get(&(read.conn, Some(**id)))
+                    .map_or_else(is_due, |last| *last < at && !may_pass(write))
         });
         if let Some((id, _)) = missed {
             return Err(Broken::new(at, format!("{read:?} was never followed by {id:?}")));
@@ -100,6 +109,21 @@ mod tests {
             check(&history).is_ok()
         };
         assert_eq!([is_fine(true, 2), is_fine(true, 3), is_fine(false, 2)], [true, false, false]);
+    }
+
+    #[test]
+    fn only_qos_0_may_pass_a_retained_value_and_only_behind_older_live_ones() {
+        let is_fine = |newest_qos: u8, live: &[u64]| {
+            let mut newest = writing(3);
+            let Event::PublishSent { qos, .. } = &mut newest else { unreachable!() };
+            *qos = newest_qos;
+            let mut events = vec![writing(1), subscribing(), writing(2), acked(2), subscribed(), newest];
+            events.extend(live.iter().map(|seq| delivered(1, *seq, 8)).chain([read(2)]));
+            let mut history = record(events);
+            (history.calm, history.clients[0].durable) = (true, false);
+            check(&history).is_ok()
+        };
+        assert_eq!([is_fine(0, &[1, 3]), is_fine(0, &[3]), is_fine(1, &[1, 3])], [true, false, false]);
     }
 
     #[test]
