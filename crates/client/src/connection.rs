@@ -340,6 +340,11 @@ impl Connection {
         self.acks_quickly = true;
     }
 
+    /// Moves the pings to whole periods after `origin`. Connections that share it wake their process and their broker only once for all of them.
+    pub fn ping_in_step(&mut self, origin: Instant) {
+        self.keep_alive.align(origin, Instant::now());
+    }
+
     /// Producers should pause: the write buffer is long.
     pub fn is_congested(&self) -> bool {
         self.outgoing.len() >= OUTGOING_BYTES_HIGH

@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::bridge::{self, Copies, Memory};
 use crate::definition::Work;
-use limits::{ASK_AGAIN_MAX, ASK_AGAIN_MIN};
+use limits::{ASK_AGAIN_MAX, ASK_AGAIN_MIN, STANDBY_PAUSE_FACTOR, STANDBY_STAY};
 use news::News;
 
 /// How to reach the cluster.
@@ -50,12 +50,13 @@ pub struct Refused {
 pub struct Process {
     settings: Settings,
     copies: Rc<RefCell<Copies>>,
+    started_at: Instant,
 }
 
 impl Process {
     /// A process that works no flow yet.
     pub fn new(settings: Settings) -> Process {
-        Process { settings, copies: Rc::default() }
+        Process { settings, copies: Rc::default(), started_at: Instant::now() }
     }
 }
 
@@ -63,19 +64,26 @@ impl Process {
 ///
 /// # Errors
 /// The flow is not defined, the login is refused, or this program cannot read the definition.
-pub async fn run(Process { settings, copies }: &Process, flow: &str) -> Result<Infallible, Refused> {
+pub async fn run(process: &Process, flow: &str) -> Result<Infallible, Refused> {
+    let Process { settings, copies, started_at } = process;
     let mut memory = Memory::new(flow, copies.clone());
     let refused = |why: String| Refused { flow: flow.to_owned(), why };
     let client_id = text(&format!("flow/{flow}")).map_err(refused)?;
     let connect = handshake::connect(client_id, settings.user.clone(), settings.password.clone());
     let mut backoff = Backoff::new(ASK_AGAIN_MIN, ASK_AGAIN_MAX, unique());
     let (mut news, mut unreached) = (News::new(flow, Instant::now()), 0);
-    for route in settings.routes.iter().cycle() {
+    let (mut routes, mut moved_at) = (settings.routes.iter().cycle().peekable(), Instant::now());
+    while let Some(&route) = routes.peek() {
+        let asked_at = Instant::now();
         let opened = Connection::open_by(route, settings.tls.as_ref(), &connect, CONNECT_WAIT_MAX).await;
-        unreached =
-            if matches!(opened, Ok(_) | Err(ClientError::Refused { .. })) { 0 } else { unreached + 1 };
+        let is_taken = matches!(
+            opened,
+            Err(ClientError::Refused { reason: ReasonCode::CLIENT_IDENTIFIER_NOT_VALID, .. })
+        );
+        unreached = if opened.is_ok() || is_taken { 0 } else { unreached + 1 };
         let pause = match opened {
-            Ok((connection, connack)) => {
+            Ok((mut connection, connack)) => {
+                connection.ping_in_step(*started_at);
                 let assignment = handshake::assignment(flow, &connack).map_err(refused)?;
                 let epoch = assignment.session.epoch;
                 if news.is_calm() {
@@ -97,10 +105,11 @@ pub async fn run(Process { settings, copies }: &Process, flow: &str) -> Result<I
                     backoff.pause(Duration::MAX)
                 })
             }
-            Err(ClientError::Refused { reason: ReasonCode::CLIENT_IDENTIFIER_NOT_VALID, .. }) => {
-                backoff.pause(Duration::ZERO)
+            // The node has held this answer back until the session was free, or its wait was over.
+            Err(_) if is_taken => {
+                (backoff.pause(asked_at.elapsed()) * STANDBY_PAUSE_FACTOR).min(ASK_AGAIN_MAX)
             }
-            Err(error @ ClientError::Refused { .. }) => {
+            Err(error @ ClientError::Refused { reason, .. }) if reason != ReasonCode::USE_ANOTHER_SERVER => {
                 return Err(refused(format!(
                     "{error}; the flow must exist, and name this user as its `worker`"
                 )));
@@ -114,6 +123,10 @@ pub async fn run(Process { settings, copies }: &Process, flow: &str) -> Result<I
                 backoff.pause(Duration::ZERO)
             }
         };
+        if !is_taken || moved_at.elapsed() >= STANDBY_STAY {
+            routes.next();
+            moved_at = Instant::now();
+        }
         sleep(pause).await;
     }
     Err(refused("no broker is named".to_owned()))

@@ -397,6 +397,12 @@ pub const CHECKPOINT_BYTES_PER_TICK_MAX: usize = 512 * 1024;
 /// Decided changes of the definitions that wait for the barrier; with one more, the oldest is never answered. 100 bytes each.
 pub const DEFINITION_ANSWERS_MAX: usize = 1024;
 
+/// Standbys of flows whose refusal a node holds back: three for each flow and bridge. Others are refused at once, and ask every second.
+pub const STANDBYS_MAX: usize = 2048;
+
+/// How long it does so. A node at rest may take `REST_REVIEW_EVERY` more, and a worker waits 10 s for its CONNACK.
+pub const STANDBY_WAIT: Duration = Duration::from_secs(7);
+
 /// How long a site's lease lasts from the moment it was asked for: it bridges a hiccup between data centres.
 pub const SITE_LEASE: Duration = Duration::from_secs(10);
 

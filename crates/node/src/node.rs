@@ -41,6 +41,7 @@ mod route_families;
 mod route_sweep;
 mod shares;
 mod site;
+mod standbys;
 mod status;
 pub mod stored_rights;
 mod streams;
@@ -203,6 +204,7 @@ pub struct Node {
     /// Changes of the definitions that wait for it.
     definition_answers: definitions::Answers,
     flows: flows::Flows,
+    standbys: standbys::Standbys,
     identified: once::Identified,
     /// Nodes that are, or are about to be, declared lost.
     losses: Losses,
@@ -299,6 +301,7 @@ impl Node {
             barrier: LogIndex(0),
             definition_answers: definitions::Answers::default(),
             flows: flows::Flows::default(),
+            standbys: standbys::Standbys::default(),
             identified: once::Identified::default(),
             losses: Losses::default(),
             retained: RetainedReads::default(),
@@ -521,6 +524,7 @@ impl Node {
         self.tick_disk(now);
         self.tick_times(now);
         self.tick_outboxes();
+        self.review_standbys(now);
         self.tick_checkpoints();
     }
 

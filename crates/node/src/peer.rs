@@ -274,6 +274,10 @@ pub enum PeerMessage {
     },
     /// What the sender knows of the replicated time of groups; at most `TIMES_TOLD_MAX`. Not before level 3.
     Times(Vec<(GroupId, ToldTime)>),
+    /// To a replica of a flow's partition: a standby waits for the session of this client identifier. Not before level 3.
+    FlowAwaited(Text),
+    /// The answer, when the sender no longer knows of a worker that has the session.
+    FlowFree(Text),
     /// About the other site. Not before level 3.
     Site(Word),
     /// A question of the admin API that the receiving node is to answer. Travels on the routing link.
@@ -594,6 +598,14 @@ impl PeerMessage {
                     out.put_u32_le(u32::try_from(pause.as_micros()).unwrap_or(u32::MAX));
                 }
             }
+            PeerMessage::FlowAwaited(client_id) => {
+                out.put_u8(42);
+                put_bytes(out, client_id.as_str().as_bytes());
+            }
+            PeerMessage::FlowFree(client_id) => {
+                out.put_u8(43);
+                put_bytes(out, client_id.as_str().as_bytes());
+            }
             PeerMessage::DiskUnfit => out.put_u8(22),
             PeerMessage::Site(word) => {
                 out.put_u8(29);
@@ -752,6 +764,8 @@ impl PeerMessage {
                 PeerMessage::MarkAnswer { conn, number: reader.u64("number")? }
             }
             41 => read_give_way(&mut reader)?,
+            42 => PeerMessage::FlowAwaited(read_text(&mut reader, "client identifier")?),
+            43 => PeerMessage::FlowFree(read_text(&mut reader, "client identifier")?),
             22 => PeerMessage::DiskUnfit,
             24 => read_nodes(&mut reader)?,
             25 => read_retained_read(&mut reader)?,

@@ -247,6 +247,8 @@ fn frames_of_level_3() -> Vec<PeerMessage> {
             (0x0102_0304_0506_0708, Duration::from_millis(2)),
             (9, Duration::from_millis(100)),
         ]),
+        PeerMessage::FlowAwaited(Text::from_static("flow/f")),
+        PeerMessage::FlowFree(Text::from_static("flow/f")),
     ]
 }
 
@@ -315,7 +317,7 @@ fn every_kind_of_frame_is_in_the_golden_file() {
     let kinds: std::collections::BTreeSet<String> =
         all.map(|frame| encoded(&frame)[2..4].to_owned()).collect();
     let expected: Vec<String> =
-        (1..=26).chain([28]).chain(30..=41).map(|kind| format!("{kind:02x}")).collect();
+        (1..=26).chain([28]).chain(30..=43).map(|kind| format!("{kind:02x}")).collect();
     assert_eq!(kinds.into_iter().collect::<Vec<_>>(), expected);
 }
 

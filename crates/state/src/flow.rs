@@ -17,6 +17,9 @@ use crate::wire::{DecodeError, Reader, put_count, put_text};
 /// What the client identifier of a flow's session begins with. The flow's name follows.
 pub const CLIENT_ID_PREFIX: &str = "flow/";
 
+/// What follows the name in the client identifier of the session that keeps a bridge's dead letters.
+pub const DEAD_LETTERS_SUFFIX: &str = "/dead";
+
 /// The session that a flow is to have.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FlowSession {

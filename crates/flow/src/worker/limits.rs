@@ -26,6 +26,13 @@ pub const ASK_AGAIN_MIN: Duration = Duration::from_millis(100);
 /// The longest such pause, and so the longest that a standby overlooks a free session.
 pub const ASK_AGAIN_MAX: Duration = Duration::from_secs(1);
 
+/// A standby pauses so many times as long. The session's last worker, which may have counts to report, then goes first. Among the
+/// standbys, chance decides rather than whose node has heard first that the session is free.
+pub const STANDBY_PAUSE_FACTOR: u32 = 3;
+
+/// How long a standby keeps to a broker that answers. The next one may be the machine that has just failed, but this one may be out of date.
+pub const STANDBY_STAY: Duration = Duration::from_secs(30);
+
 /// The first pause after passing trouble. It grows by a tenth of the time that the trouble has lasted.
 pub const RETRY_AFTER: Duration = Duration::from_secs(1);
 

@@ -8,7 +8,7 @@
 use core::time::Duration;
 use std::sync::Arc;
 
-use quorate_codec::{PacketId, ReasonCode, RetainHandling, Thin, TopicFilter};
+use quorate_codec::{PacketId, ReasonCode, RetainHandling, Text, Thin, TopicFilter};
 use quorate_connection::Deadline;
 use quorate_state::command::{Command, SessionExpiry, SubscribeFilter};
 use quorate_state::control::PREFETCH_LEVEL;
@@ -34,6 +34,8 @@ use crate::pending_retain::PendingRetain;
 #[derive(Debug)]
 pub(super) enum Op {
     Connect(ConnId),
+    /// A worker asks for the session of this flow.
+    ConnectWorker(ConnId, Text),
     Publish(ConnId, PublishNumber),
     /// A publish in the partition that is to retain it.
     Retain(ConnId, PublishNumber, PendingRetain),
@@ -258,8 +260,8 @@ impl Node {
         let ConnectRequest { client_id, clean_start, expiry, receive_max, mut principal, positions, will } =
             request;
         let is_flow = principal.voucher == Voucher::Flow;
-        if is_flow && self.is_worked(client_id.as_str()) {
-            return self.client(conn, ClientEvent::Refused(ReasonCode::CLIENT_IDENTIFIER_NOT_VALID));
+        if is_flow && self.is_worked(client_id.as_str()) == Some(true) {
+            return self.stand_by(conn, client_id);
         }
         if !self.orders_wills() {
             principal.voucher = Voucher::Unsaid;
@@ -290,6 +292,7 @@ impl Node {
         };
         self.connections.all.insert(conn, Box::new(connection));
         let owner = Owner { node: self.id, incarnation: self.incarnation, conn };
+        let op = if is_flow { Op::ConnectWorker(conn, client_id.clone()) } else { Op::Connect(conn) };
         let command = Command::Connect {
             client_id,
             owner,
@@ -300,14 +303,23 @@ impl Node {
             positions,
             will,
         };
-        self.push(group, &command, Op::Connect(conn));
+        self.push(group, &command, op);
     }
 
     /// A command of this node's stream is applied.
     pub(super) fn op_done(&mut self, group: GroupId, done: Durable<(Op, Option<Reply>)>, now: Duration) {
         let ((op, reply), proof) = done.split();
         match op {
-            Op::Connect(conn) => self.connect_done(group, conn, reply, proof, now),
+            Op::ConnectWorker(conn, client_id)
+                if reply == Some(Reply::ConnectRefused(ReasonCode::CLIENT_IDENTIFIER_NOT_VALID)) =>
+            {
+                if self.forget_refused(conn) {
+                    self.stand_by(conn, client_id);
+                }
+            }
+            Op::Connect(conn) | Op::ConnectWorker(conn, _) => {
+                self.connect_done(group, conn, reply, proof, now)
+            }
             Op::Publish(conn, number) => self.publish_done(conn, number, reply, proof),
             Op::Retain(conn, number, stored) => {
                 drop(stored);
@@ -452,10 +464,16 @@ impl Node {
     }
 
     fn refuse(&mut self, conn: ConnId, reason: ReasonCode) {
-        if let Some(connection) = self.connections.all.remove(&conn) {
-            self.allowance.closed(conn, connection.pushed_bytes);
+        if self.forget_refused(conn) {
             self.client(conn, ClientEvent::Refused(reason));
         }
+    }
+
+    /// Forgets a connection that gets no session. Returns whether it still waits for its answer.
+    fn forget_refused(&mut self, conn: ConnId) -> bool {
+        let Some(connection) = self.connections.all.remove(&conn) else { return false };
+        self.allowance.closed(conn, connection.pushed_bytes);
+        true
     }
 
     /// Has a former connection closed, unless it is certainly gone.
@@ -568,7 +586,9 @@ impl Node {
     }
 
     fn closed(&mut self, conn: ConnId, expiry: Option<SessionExpiry>, end: End) {
-        let Some(mut connection) = self.connections.all.remove(&conn) else { return };
+        let Some(mut connection) = self.connections.all.remove(&conn) else {
+            return self.standby_closed(conn);
+        };
         if let Some(held) = &connection.held {
             // Who never got a CONNACK did not have the connection that a will is for, and is likely to try again.
             let end = if connection.open || end == End::Normal { end } else { End::ByCluster };

@@ -82,15 +82,6 @@ impl Node {
         }
     }
 
-    /// Whether the replica here says that a flow has a worker. Standbys ask every second, and must not fill the log with that.
-    pub(super) fn is_worked(&self, client_id: &str) -> bool {
-        let partition =
-            self.groups.get(&self.home_of(client_id)).and_then(|group| group.machine().partition());
-        partition
-            .and_then(|partition| partition.session_by_client(client_id))
-            .is_some_and(|session| session.owner.is_some())
-    }
-
     /// What the positions of a partition's sessions mean; `None` while the level in use has no positions.
     pub fn lineage(&self, partition: GroupId) -> Option<Lineage> {
         let control = self.control().filter(|control| control.level() >= POSITIONS_LEVEL)?;
@@ -144,7 +135,7 @@ impl Node {
         self.push(self.home_of(settling.client_id.as_str()), &command, Op::AwaitFlow(settling));
     }
 
-    fn home_of(&self, client_id: &str) -> GroupId {
+    pub(super) fn home_of(&self, client_id: &str) -> GroupId {
         partition_of_client(client_id, self.config.cluster.partitions)
     }
 }

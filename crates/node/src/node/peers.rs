@@ -84,6 +84,8 @@ impl Node {
             PeerMessage::DiskUnfit => self.disk.heard_unfit(from, now),
             PeerMessage::Nodes { index, nodes } => self.nodes_told(index, nodes),
             PeerMessage::Site(word) => self.site_word(from, word),
+            PeerMessage::FlowAwaited(client_id) => self.flow_awaited(from, &client_id),
+            PeerMessage::FlowFree(client_id) => self.flow_free(&client_id),
             PeerMessage::Times(times) => self.times_told(from, times),
             PeerMessage::Forward(_)
             | PeerMessage::ForwardShared { .. }
@@ -160,6 +162,7 @@ impl Node {
 
     /// What was underway to or from the peer is lost: streams go back, the peer is told again.
     fn link_reset(&mut self, peer: NodeId) {
+        self.dismiss_standbys();
         let led: Vec<GroupId> =
             self.streams.keys().copied().filter(|group| self.leader_of(*group) == Some(peer)).collect();
         for group in led {

@@ -390,6 +390,7 @@ impl Node {
             return;
         }
         self.actions.push_back(Action::Dead(node, incarnation));
+        self.dismiss_standbys();
         self.previous_gone(|previous| previous.node == node && previous.incarnation <= incarnation);
     }
 

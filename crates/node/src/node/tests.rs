@@ -50,6 +50,7 @@ mod route_sweep;
 mod send_windows;
 mod shares;
 mod site_reports;
+mod standbys;
 mod summary_routes;
 mod takeover;
 mod times;

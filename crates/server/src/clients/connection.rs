@@ -279,7 +279,7 @@ impl ConnectionTask {
         if let Some(client_id) = self.client.client_id().filter(|_| self.client.works_flow()) {
             shared.diagnostics.flows.left(client_id, owner.conn, shared.clock.now());
             if !self.stage.is_accepted() {
-                // A standby asks for the session every second, which is no news.
+                // A standby asks for the session again and again, which is no news.
                 return shared.metrics.connections_closed.add(1);
             }
         }

@@ -2,7 +2,7 @@
 //!
 //! Owns: the children, and the Unix socket on which they connect. Does not: choose which node's child works a flow, except that
 //! MQTT bridges that meet each other go to the leader of control, because they count copies in one process.
-//! Invariants: a node without flows has neither; a child ends with its node, even after kill -9, because its standard input
+//! Invariants: a node without flows has neither, and one at a passive site has no child; a child ends with its node, even after kill -9, because its standard input
 //! closes; a child's crash never touches the node.
 //! Limits: `FLOWS_MAX`, `BRIDGES_MAX`, `FLOW_RESTART_PAUSE`, `FLOW_CRASH_KEPT`, `FLOW_LEADERLESS_KEPT`.
 //! See: docs/decisions/0058-flow-sessions.md.
@@ -101,7 +101,10 @@ impl FlowWorkers {
             let here = wanted.bridges.iter().filter(|name| leads || !wanted.meeting.contains(*name));
             let line = here.map(String::as_str).collect::<Vec<_>>().join(" ");
             let tables = wanted.tables.iter().cloned().map(Job::Table);
-            let jobs: BTreeSet<Job> = tables.chain((!line.is_empty()).then_some(Job::Bridges)).collect();
+            let mut jobs: BTreeSet<Job> = tables.chain((!line.is_empty()).then_some(Job::Bridges)).collect();
+            if self.clients.drain.is_passive() {
+                jobs.clear();
+            }
             if *listed.borrow() != line {
                 listed.send_replace(line);
             }
@@ -118,6 +121,7 @@ impl FlowWorkers {
                     Ok(()) => wanted = self.wanted(wanted).await,
                     Err(_) => return,
                 },
+                () = self.clients.drain.site_turned.notified() => {}
                 () = sleep(LOOK_EVERY), if !wanted.meeting.is_empty() => {}
             }
         }

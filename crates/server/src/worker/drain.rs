@@ -12,7 +12,7 @@ use parking_lot::RwLock;
 use quorate_codec::{ReasonCode, Text};
 use quorate_state::ConnId;
 use quorate_state::command::{AdvertisedListener, Duty};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use crate::limits::{DEPARTURE_MAX, DEPARTURES_PER_S, REFERENCES_MAX};
 use crate::process::clock::Clock;
@@ -97,7 +97,9 @@ pub struct Drain {
     /// Listeners of the other nodes in service.
     pub elsewhere: RwLock<Vec<AdvertisedListener>>,
     /// The site is not the active one, so `elsewhere` is at the other site.
-    pub is_passive: AtomicBool,
+    is_passive: AtomicBool,
+    /// Wakes one task when that has changed.
+    pub site_turned: Notify,
     clock: Clock,
     metrics: Arc<Metrics>,
 }
@@ -109,6 +111,7 @@ impl Drain {
             departure: watch::Sender::default(),
             elsewhere: RwLock::default(),
             is_passive: AtomicBool::new(false),
+            site_turned: Notify::new(),
             clock,
             metrics,
         }
@@ -117,6 +120,13 @@ impl Drain {
     /// Whether clients belong at the other site.
     pub fn is_passive(&self) -> bool {
         self.is_passive.load(Ordering::Relaxed)
+    }
+
+    /// The site has learnt its role, or has a new one.
+    pub fn set_passive(&self, is_passive: bool) {
+        if self.is_passive.swap(is_passive, Ordering::Relaxed) != is_passive {
+            self.site_turned.notify_one();
+        }
     }
 
     /// Where the clients of a listener can go instead, as a Server Reference (MQTT 5, 4.11): the listeners of the same name on

@@ -430,7 +430,7 @@ impl Worker {
             Action::SendSite(to, message) => self.context.site_links.send(to, &message),
             Action::Site { history, is_passive } => {
                 self.context.router.history.store(history.0, Ordering::Relaxed);
-                self.context.drain.is_passive.store(is_passive, Ordering::Relaxed);
+                self.context.drain.set_passive(is_passive);
             }
             Action::RestRead { number, rest } => self.context.operations.rest_read(number, rest),
             Action::Joined { disk, decision, peers } => self.context.joins.decided(disk, (decision, peers)),

@@ -3,6 +3,7 @@
 //! Owns: finding and signalling them. Does not: find a process by its name alone; it may belong to another test.
 
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 
@@ -24,6 +25,16 @@ pub fn arguments(pid: u32) -> Vec<String> {
 /// Whether a process runs or is stopped. A zombie does not count: in a container, nobody may ever wait for an orphan.
 pub fn runs(pid: u32) -> bool {
     parent_of(pid).is_some()
+}
+
+/// How long the present threads of a process and of its children have run.
+pub fn cpu_time(pid: u32) -> Duration {
+    let threads = std::fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    let times = threads.filter_map(|thread| {
+        let counts = std::fs::read_to_string(thread.path().join("schedstat")).ok()?;
+        counts.split(' ').next()?.parse().ok().map(Duration::from_nanos)
+    });
+    times.chain(children(pid).into_iter().map(cpu_time)).sum()
 }
 
 /// Sends a signal by name (`KILL`, `STOP`, `CONT`, `TERM`).

@@ -255,6 +255,49 @@ fn rates_beside_mosquittos_bridge() {
     }
 }
 
+/// Defines the bridges `site-N`, and waits until all of them run.
+fn start_bridges(cluster: &Cluster, remote: &Mosquitto, count: usize) {
+    let flow = |number| {
+        let topics = format!("[{{ filter = \"site/{number}/#\", direction = \"out\" }}]");
+        format!("[flow.site-{number}]\nremote = {{ mqtt = \"{}\" }}\ntopics = {topics}\n", remote.url())
+    };
+    std::fs::write(cluster.dir().join("sites.toml"), (0..count).map(flow).collect::<String>()).unwrap();
+    cluster.run(&format!("apply sites.toml --admin http://{}", cluster.admin_address())).unwrap();
+    wait_all_run(cluster);
+}
+
+fn wait_all_run(cluster: &Cluster) {
+    let all_run = || {
+        let list: FlowList =
+            serde_json::from_value(cluster.demand("GET /v1/flows", &serde_json::Value::Null).ok()?).ok()?;
+        list.flows.iter().all(|flow| flow.state == FlowState::Running).then_some(())
+    };
+    wait_for("all bridges to run", all_run).unwrap();
+}
+
+#[test]
+#[ignore = "a measurement; see docs/benchmarks.md"]
+fn cpu_time_of_idle_bridges() {
+    // About two rounds of the standbys' requests.
+    const MEASURED: Duration = Duration::from_secs(15);
+    for (nodes, bridges) in [(3, 1), (3, 20), (3, 200), (5, 200)] {
+        let mut percents = Vec::new();
+        for _ in 0..size("QUORATE_ROUNDS", 5) {
+            let Some(remote) = Mosquitto::start("bridge-idle", "").unwrap() else { return };
+            let cluster = Cluster::start("bridge-idle", nodes).unwrap();
+            start_bridges(&cluster, &remote, bridges);
+            let_pass(Duration::from_secs(3));
+            let used =
+                || (0..nodes).map(|place| process::cpu_time(cluster.node(place).pid)).sum::<Duration>();
+            let (before, began) = (used(), Instant::now());
+            let_pass(MEASURED);
+            percents.push(100.0 * used().saturating_sub(before).div_duration_f64(began.elapsed()));
+            wait_all_run(&cluster);
+        }
+        println!("cpu_time_of_idle_bridges: {bridges} on {nodes} nodes, {} % of a core", spread(percents, 1));
+    }
+}
+
 #[test]
 #[ignore = "a measurement; see docs/benchmarks.md"]
 fn memory_of_200_bridges_with_a_backlog() {
@@ -265,19 +308,7 @@ fn memory_of_200_bridges_with_a_backlog() {
         let Some(mut remote) = Mosquitto::start("bridge-memory", "").unwrap() else { return };
         // One node, so that one process works all of them.
         let cluster = Cluster::start("bridge-memory", 1).unwrap();
-        let flow = |number| {
-            let topics = format!("[{{ filter = \"site/{number}/#\", direction = \"out\" }}]");
-            format!("[flow.site-{number}]\nremote = {{ mqtt = \"{}\" }}\ntopics = {topics}\n", remote.url())
-        };
-        std::fs::write(cluster.dir().join("sites.toml"), (0..BRIDGES).map(flow).collect::<String>()).unwrap();
-        cluster.run(&format!("apply sites.toml --admin http://{}", cluster.admin_address())).unwrap();
-        let all_run = || {
-            let list: FlowList =
-                serde_json::from_value(cluster.demand("GET /v1/flows", &serde_json::Value::Null).ok()?)
-                    .ok()?;
-            list.flows.iter().all(|flow| flow.state == FlowState::Running).then_some(())
-        };
-        wait_for("all bridges to run", all_run).unwrap();
+        start_bridges(&cluster, &remote, BRIDGES);
         let (_, pid) = worker(&cluster, "site-0");
         let there = Device::start_with("there", &[remote.port()], &["site/#"], 1000).unwrap();
         let here = Device::start("here", &cluster.ports_from(0), &[]).unwrap();

@@ -20,7 +20,12 @@ struct Worker(Child);
 impl Worker {
     /// Logs in with the secret in the file `secret`.
     fn start(cluster: &Cluster, flow: &str, user: &str, secret: &str) -> Worker {
-        let brokers = format!("127.0.0.1:{}", cluster.node(0).mqtt_port);
+        Worker::with_brokers(cluster, &[0], flow, user, secret)
+    }
+
+    fn with_brokers(cluster: &Cluster, places: &[usize], flow: &str, user: &str, secret: &str) -> Worker {
+        let brokers = places.iter().map(|place| format!("127.0.0.1:{}", cluster.node(*place).mqtt_port));
+        let brokers = brokers.collect::<Vec<_>>().join(",");
         let command = format!("flow run {flow} --brokers {brokers} -u {user} --password-file {secret}");
         Worker(cluster.spawn(&command).unwrap())
     }
@@ -119,6 +124,21 @@ fn only_the_named_user_works(mode: &str) {
     plant.expect("nodes", 0..2);
     plant.wait_backlog("own", 1);
     assert_eq!(plant.numbers("own"), [0, 1]);
+}
+
+#[test]
+fn worker_that_a_drained_node_refers_elsewhere_asks_its_next_broker() {
+    let plant = Plant::tdsim("flow-referred", 3);
+    let cluster = &plant.cluster;
+    std::fs::write(cluster.dir().join("writer"), cluster.add_user("writer", &[]).unwrap()).unwrap();
+    plant.add("own", "worker = \"writer\"");
+    cluster.refer(1, true).unwrap();
+    plant.run("cluster drain n2 --grace 0s --wait", 0);
+    let (_, answer) = Client::ask(cluster.node(1).mqtt_port, durable("probe", &[]));
+    assert_eq!(answer.reason, ReasonCode::USE_ANOTHER_SERVER);
+    let _worker = Worker::with_brokers(cluster, &[1, 2], "own", "writer", "writer");
+    plant.publish("own", 0..3);
+    plant.expect("own", 0..3);
 }
 
 #[test]

@@ -10,7 +10,7 @@ use quorate_flow::definition::mqtt::SEALED;
 use quorate_flow::definition::{Bridge, Flow, Full, Problem};
 use quorate_flow::letter;
 use quorate_node::client::FlowEntry;
-use quorate_state::flow::{CLIENT_ID_PREFIX, FlowBacklog, FlowKind, FlowTerms};
+use quorate_state::flow::{CLIENT_ID_PREFIX, DEAD_LETTERS_SUFFIX, FlowBacklog, FlowKind, FlowTerms};
 use serde_json::Value;
 
 use crate::access::documents::fields::{Flaw, Read};
@@ -41,7 +41,7 @@ pub fn client_id(name: &str) -> Text {
 
 /// The name of the session that keeps a bridge's dead letters. No flow can have it.
 pub fn dead_name(name: &str) -> String {
-    format!("{name}/dead")
+    format!("{name}{DEAD_LETTERS_SUFFIX}")
 }
 
 /// The names of a flow's sessions.

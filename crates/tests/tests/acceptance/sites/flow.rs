@@ -1,8 +1,8 @@
 //! A flow into PostgreSQL continues by itself after both kinds of switch, and a replay of the rest adds only what is missing.
 
-use quorate_tests::Cluster;
 use quorate_tests::flows::{Database, Postgres};
 use quorate_tests::sites::{Plan, Sites};
+use quorate_tests::{Cluster, wait_for};
 
 use super::lost::lose;
 use super::switch::switch;
@@ -37,6 +37,8 @@ fn write_through_switches(test: &str, plan: Plan, switches: usize, rate: usize) 
             let traffic = Traffic::start(&name, &sites.mqtt_ports(), rate);
             traffic.wait_progress(rate / 4);
             switch(&sites, active);
+            let has_no_worker = || sites.site(active).flow_child(0, "plant").is_none().then_some(());
+            wait_for("the standby to end its worker", has_no_worker).unwrap();
             traffic.wait_progress(rate / 4);
             let records = traffic.finish();
             expected.extend(records.iter().flat_map(|record| record.topics()));
