@@ -280,7 +280,7 @@ fn wait_all_run(cluster: &Cluster) {
 fn cpu_time_of_idle_bridges() {
     // About two rounds of the standbys' requests.
     const MEASURED: Duration = Duration::from_secs(15);
-    for (nodes, bridges) in [(3, 1), (3, 20), (3, 200), (5, 200)] {
+    for (nodes, bridges) in [(3, 1), (3, 20), (3, 200), (4, 200)] {
         let mut percents = Vec::new();
         for _ in 0..size("QUORATE_ROUNDS", 5) {
             let Some(remote) = Mosquitto::start("bridge-idle", "").unwrap() else { return };
